@@ -9,6 +9,7 @@ import {
   nextTransferAction,
 } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
+import { dataLossWarning } from "../../src/core/facts/volume-backups.ts";
 import { nextLineage } from "../../src/core/model/data-history.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
@@ -681,6 +682,23 @@ test("the question of a volume restore gives the backup's age, and says if the d
     expect(question).toMatch(/with its newest backup, which is .+ old/);
     expect(question.includes("of earlier data")).toBe(generation === "earlier");
   }
+});
+
+test("a restore of the newest backup names the last backup with the data if the volume had been emptied", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const lastBackupBeforeDataLoss = { snapshot: "a1", bytes: 900 };
+  const warnings = [dataLossWarning("shop_data", lastBackupBeforeDataLoss)];
+  const lastBackup = { atMs: nowMs, snapshot: "b2", bytes: 1, warnings };
+  state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup, lastBackupBeforeDataLoss });
+  const restore = async (...flags: readonly string[]): Promise<Harness> => {
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("volume", "restore", "shop_data", ...flags);
+    return cli;
+  };
+  expect((await restore()).asked.join()).toContain("lacks much of the data of an older backup");
+  expect((await restore("--snapshot", "a1")).stderr).not.toContain("warning");
+  expect((await restore("--yes", "--detach")).stderr).toContain("davit volume restore shop_data --snapshot a1");
 });
 
 test("`node rm` names the old copies that stay on the node's host", async () => {

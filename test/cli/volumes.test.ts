@@ -167,6 +167,24 @@ test.each([
   },
 );
 
+test("a volume export warns of files that are in a VOLUME of the image below the volume", async () => {
+  const { backend, client } = await serveShop();
+  backend.archives.set("n1/shop_data", tarOf("touch one"));
+  const { volumePin } = backend.model.state;
+  for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, outsidePaths: ["/data/db"] });
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "export", "shop_data")).toBe(0);
+  expect(cli.stderr).toMatch(/the files in \/data\/db are not in the volume.*the archive lacks them/);
+});
+
+test("an import rejects two archives that were compressed separately and then joined", async () => {
+  const { client } = await serveShop();
+  const stdin = Buffer.concat(["a", "b"].map((name) => gzipSync(tarOf(`touch ${name}`))));
+  const cli = new Harness({ client, stdin: stdin.toString("latin1") });
+  expect(await cli.run("volume", "import", "shop_data", "--detach")).not.toBe(0);
+  expect(cli.stderr).toContain("the input has several tar archives");
+});
+
 test("a volume export that fails midway reports the reason", async () => {
   const { backend, client } = await serveShop();
   backend.archives.set("n1/shop_data", tarOf("seq 9000 > one").subarray(0, 5_000));

@@ -201,7 +201,7 @@ test("a failed volume restore is reported as a problem until the next backup, wi
     problemsIn({
       volumes: [{ ...VOLUME, backup: { lastAt: day(lastAt), failures: [{ kind: "restore", at: day(at), message }] } }],
     });
-  expect(problemsOf(-0.5, -3)[0]?.remedy).toContain("The data of the volume is unchanged");
+  expect(problemsOf(-0.5, -3)[0]?.remedy).toContain("This restore has not changed the data");
   expect(problemsOf(-0.5, -0.25)).toEqual([]);
   expect(problemsOf(-2, -1, "ciphertext verification failed")[0]?.remedy).toContain("The repository is damaged");
 });

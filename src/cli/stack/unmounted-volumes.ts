@@ -48,5 +48,5 @@ export async function warnOfUnmountedVolumes(
 }
 
 function unmountedVolumeWarning(service: string, path: string): string {
-  return `warning: ${service}: its image declares a volume at ${path}, but the file mounts nothing there, so each new task starts without the earlier data, which stays on its node (docker volume ls --filter name=davit-image-volume). To keep data from now on, add a volume: "volumes: [${path}]". The new volume does not get the current data, so save the data first with davit cp`;
+  return `warning: ${service}: its image declares a volume at ${path}, but the file mounts nothing there, so each new task starts without the earlier data, which stays on its node (docker volume ls --filter name=davit-image-volume). To keep data from now on, add a volume: "volumes: [${path}]", or a named volume with its own x-davit.backup if the data needs backups. The new volume does not get the current data, so save the data first with davit cp`;
 }

@@ -177,6 +177,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
   },
   async func({ snapshot, node, yes, deletePrevious, ...flags }, ref) {
     if (node !== undefined) await warnOfTarget(this, ref, node);
+    if ((snapshot ?? "latest") === "latest" && sourceOf(flags) === undefined) await warnOfNewestBackup(this, ref);
     if (
       !yes &&
       !(await askConfirmation(
@@ -217,7 +218,15 @@ async function describeBackup(
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
   if (backup?.lastAt === undefined) return "its newest backup";
   const origin = backup.isOfEarlierData === true ? " and of earlier data" : "";
-  return `its newest backup, which is ${formatAge(backup.lastAt, context.nowMs())} old${origin}`;
+  const loss = backup.hasShrunk === true ? ", and lacks much of the data of an older backup" : "";
+  return `its newest backup, which is ${formatAge(backup.lastAt, context.nowMs())} old${origin}${loss}`;
+}
+
+/** Repeats the warnings of the newest backup. If it was made after a loss of data, they name the backup to restore. */
+async function warnOfNewestBackup(context: CliContext, ref: string): Promise<void> {
+  const client = await context.client();
+  const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
+  for (const warning of backup?.warnings ?? []) printInfo(context, `warning about the newest backup: ${warning}`);
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../../contract/volumes.ts";
+import { describeOutsidePaths } from "../../core/facts/outside-paths.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { validateTarStream } from "../../core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
@@ -59,6 +60,9 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     } catch (error) {
       throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
+    const { outsidePaths } = await client("GET /v1/volumes/{ref}", { ref });
+    if (outsidePaths !== undefined)
+      printInfo(this, `warning: ${describeOutsidePaths(outsidePaths)}, so the archive lacks them`);
   },
 });
 

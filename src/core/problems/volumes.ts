@@ -190,7 +190,7 @@ function backupRemedy(name: string, { kind: operation, message, cause }: BackupF
   if (cause === "data_deleted")
     return "Remove the cause and repeat davit volume restore, before you start the volume's services.";
   if (operation === "restore")
-    return "The data of the volume is unchanged. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
+    return "This restore has not changed the data. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
 }
 
