@@ -49,7 +49,7 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   "volumes.*.x-davit.copy_every": keyRow("davit", "time between two copies; default: 5m, minimum: 1m"),
   "volumes.*.x-davit.auto_promote": keyRow(
     "davit",
-    "if the node is lost for 5m, its services start from the copy, unless the copy is further behind than this duration; default: never",
+    "if the node is lost for 5m, its services start from the copy, unless the copy was older than this duration when the node last answered; default: never",
   ),
   ...rowsForChildKeys("configs.*", handledByDavit, "file content environment"),
   "configs.*.external": keyRow("not yet", "give the file, its content or an environment variable"),

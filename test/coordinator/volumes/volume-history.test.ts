@@ -541,6 +541,17 @@ test.each([
   },
 );
 
+test("the event of a promotion gives the copy's whole age, because a node that is cut off may have kept writing", async () => {
+  const cluster = await started(COPY);
+  cluster.setReady("n1", false);
+  const { state } = cluster.shop.world;
+  const [{ snapshotAtMs = 0 } = {}] = state.volumeReplica.values();
+  for (const status of state.nodeStatus.values())
+    state.nodeStatus.set(status.id, { ...status, lastSeenAtMs: snapshotAtMs + 27_000 });
+  const { events } = promoteVolumeReplica("data", cluster.worldOf)(state, commandContext(snapshotAtMs + 300_000));
+  expect(events.map(({ message }) => message).join()).toMatch(/which is 5 ?m\w* old: data written since is only on n1/);
+});
+
 test("a second copy on a third node is renewed right after a move", async () => {
   const cluster = await started({ everyMs: 3_600_000 });
   await cluster.write("b");

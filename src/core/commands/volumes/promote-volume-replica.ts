@@ -193,7 +193,9 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
   const { id, volumeIds, nodeId } = replica;
   const changeSet = new ChangeSet();
   changeSet.addChange({ op: "delete", kind: "volumeReplica", id });
-  const lagText = formatRoundedDuration(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
+  // The age counts until now, because the tasks of a node that is only cut off have kept writing.
+  const ageMs = Math.max(0, nowMs - (replica.snapshotAtMs ?? nowMs));
+  const ageText = formatRoundedDuration(Math.round(ageMs / 1_000) * 1_000);
   for (const volumeId of volumeIds) {
     const volume = state.volume.get(volumeId);
     const pin = state.volumePin.get(volumeId);
@@ -211,7 +213,7 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     const { name } = volume;
     const hasNewerBackup = (state.volumeBackup.get(volumeId)?.lastBackup?.atMs ?? 0) > (replica.snapshotAtMs ?? 0);
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
-    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${lagText} is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}${hasNewerBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}, which is ${ageText} old: data written since is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}${hasNewerBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
     changeSet.addEvent({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);
