@@ -64,7 +64,10 @@ test("`volume rm --keep-data` leaves the data on the host, and `volume prune --a
     return (await coordinator.cli(["volume", "rm", "--keep-data", "left_kept"])).exitCode === 0;
   });
   await coordinator.must(["volume", "prune", "--all", "--yes"]);
-  expect(await lab.on(home, "docker volume ls -q --filter name=left_")).toBe("left_kept");
+  // While Docker still has the container, the command reports the deletion as pending.
+  await waitUntil("only the kept volume is left", 60_000, async () => {
+    return (await lab.on(home, "docker volume ls -q --filter name=left_")) === "left_kept";
+  });
   await lab.on(home, "docker volume rm left_kept");
 });
 
