@@ -288,6 +288,10 @@ describe("DNS", () => {
           expect((await inside(node, "web", "nslookup", "-type=a", name, "127.0.0.11")).stdout, node).toContain(
             "NXDOMAIN",
           );
+        const sockets = (await inside(node, "web", "cat", "/proc/net/udp")).stdout;
+        const realPort = Number.parseInt(/ 0B00007F:(\w{4}) /.exec(sockets)?.[1] ?? expect.fail(sockets), 16);
+        const direct = await inside(node, "web", "nslookup", "-timeout=1", "stranger", `127.0.0.11:${realPort}`);
+        expect(direct.stdout, node).not.toContain("Name:");
       } finally {
         await lab.on(node, "docker rm -f stranger");
       }

@@ -14,7 +14,7 @@ const TABLE = "ip davit_names";
  * Returns input for `nft -f` in a container's network namespace. The chain `ask_node` redirects queries to the node's
  * resolver before Docker's own rules run at priority -100. The chain `leave` masquerades the loopback
  * source address of those queries. The chain `keep_loopback` drops packets that arrive from outside and have a loopback
- * destination.
+ * destination. The chain `hide_docker` drops what goes to the random ports on which Docker's resolver really listens.
  */
 export function renderResolverRules(nodeResolverAddress: string): string {
   return `table ${TABLE}
@@ -27,6 +27,10 @@ table ${TABLE} {
   chain ask_node {
     type nat hook output priority -110; policy accept;
     ip daddr ${DOCKER_RESOLVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${nodeResolverAddress}:53
+  }
+  chain hide_docker {
+    type filter hook output priority filter; policy accept;
+    ip daddr ${DOCKER_RESOLVER_ADDRESS} drop
   }
   chain leave {
     type nat hook postrouting priority 90; policy accept;
