@@ -17,15 +17,16 @@ import { matchesStack } from "../model/stack-name.ts";
 import type { VolumeBackup } from "../model/volume-backup.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
 import {
+  earlierBackupViolations,
   grantsFor,
   grantsToReturnTo,
-  replacedVersionViolations,
-  stackViolations,
-  earlierBackupViolations,
   networkViolations,
+  replacedVersionViolations,
   requestViolations,
   secretViolations,
+  stackViolations,
   storedRepositoryViolations,
+  unknownSecretViolations,
   versionViolations,
   type Violation,
   volumeViolations,
@@ -192,6 +193,7 @@ function changeViolations(before: State, after: State, scope: StackScope, change
     .flatMap((id) => after.volume.get(id) ?? [])
     .flatMap((volume) => [
       ...volumeViolations(scope, volume),
+      ...(change.kind === "volume" ? unknownSecretViolations(after, scope, volume) : []),
       ...(usesRepository(before, change) ? storedRepositoryViolations(after, scope, volume) : []),
       ...pendingRunViolations(after, scope, volume),
     ]);

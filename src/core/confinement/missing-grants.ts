@@ -9,7 +9,7 @@ import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { runsBothVersions } from "../facts/rollouts.ts";
 import { hasTerminated } from "../facts/tasks.ts";
-import { grantOf, isGranted, reachesOutside } from "../model/grants.ts";
+import { countsInOldTasks, grantOf, isGranted } from "../model/grants.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -42,6 +42,20 @@ export function versionViolations(scope: StackScope, { spec }: ServiceVersion): 
 
 export function volumeViolations(scope: StackScope, volume: VolumeSpec): readonly Violation[] {
   return findMissingGrants(scope, `volume ${volume.name}`, volumeRule(volume, scope));
+}
+
+/** Somebody else may create a secret of that name later, and a scheduled backup would send it to the repository. */
+export function unknownSecretViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
+  const { password, sshKey, secretEnv = {} } = volume.backup ?? {};
+  const existing = new Set([...state.secret.values()].map(({ name }) => name));
+  const required = [password, sshKey, ...Object.values(secretEnv)]
+    .flatMap((name) => (name === undefined || existing.has(name) || !scope.owns("secret", name) ? [] : name))
+    .map((name) => ({
+      what: `names the secret ${name}, which does not exist`,
+      grant: grantOf("secret", name),
+      remedy: `create it first: davit secret create ${name} --stack ${scope.stack}`,
+    }));
+  return findMissingGrants(scope, `volume ${volume.name}`, required);
 }
 
 /**
@@ -145,8 +159,9 @@ export function replacedVersionViolations(before: State, after: State, scope: St
 }
 
 /**
- * Reports only the settings that reach outside the stack. While old tasks run, a backup command can run in them, and the
- * service's new tasks are on their networks too. A deployment can still remove other settings, such as a port.
+ * Reports only the settings that a token could misuse in old tasks. A backup command can run in them, a canary update
+ * starts more of them, and the service's new tasks are on their networks too. A deployment can still remove other
+ * settings, such as a port.
  */
 function earlierVersionViolations(
   scope: StackScope,
@@ -154,7 +169,7 @@ function earlierVersionViolations(
   adjective: "deployed" | "earlier",
 ): readonly Violation[] {
   return versionViolations(scope, version)
-    .filter(({ grant }) => grant !== undefined && reachesOutside(grant))
+    .filter(({ grant }) => grant !== undefined && countsInOldTasks(grant))
     .map((one) => ({
       ...one,
       what: `${one.what} in its ${adjective} version ${version.version}`,

@@ -20,6 +20,8 @@ type GrantRule = {
   readonly mayControlNode?: true;
   /** Set if a container with this grant can use the data or the network of another stack. */
   readonly reachesOtherStacks?: true;
+  /** Set if the token could misuse an old task with this grant: by a backup command, a sidecar, or more such tasks. */
+  readonly countsInOldTasks?: true;
 };
 
 const MAX_GRANT_CHARS = 1_024;
@@ -42,16 +44,17 @@ const GRANT_RULES = {
     example: "image=registry.example.com/shop/web without a tag, or image=registry.example.com/*",
     isValid: (value) => matching(/^[^\s*@]+\*?$/)(value) && !/:[^/*]*$/.test(value),
     includes: coversImage,
+    countsInOldTasks: true,
   },
   secret: { ...named("secret=smtp_password"), reachesOtherStacks: true },
   volume: { ...named("volume=uploads"), reachesOtherStacks: true },
   network: { ...named("network=proxy"), reachesOtherStacks: true },
   service: named("service=database_postgres"),
   backup: { example: "backup=n2:/backups", isValid: (value) => parseRepository(value) !== undefined },
-  dns: { example: "dns=9.9.9.9", isValid: isWord },
-  priority: { example: "priority" },
-  gpu: { example: "gpu" },
-  program: { example: "program" },
+  dns: { example: "dns=9.9.9.9", isValid: isWord, countsInOldTasks: true },
+  priority: { example: "priority", countsInOldTasks: true },
+  gpu: { example: "gpu", countsInOldTasks: true },
+  program: { example: "program", countsInOldTasks: true },
   ulimit: { example: "ulimit=memlock", isValid: isWord },
   sysctl: { example: "sysctl=net.core.somaxconn", isValid: isWord },
   bind: {
@@ -130,6 +133,11 @@ export function mayControlNode(grant: string): boolean {
 /** Whether code in a container with this grant gets at something outside its stack: its node, or others' data or networks. */
 export function reachesOutside(grant: string): boolean {
   return mayControlNode(grant) || splitGrant(grant).rule?.reachesOtherStacks === true;
+}
+
+/** Whether a stack needs this grant for as long as a task of an earlier version has it, or can still be started. */
+export function countsInOldTasks(grant: string): boolean {
+  return reachesOutside(grant) || splitGrant(grant).rule?.countsInOldTasks === true;
 }
 
 function splitGrant(text: string): { kind: string; value: string | undefined; rule: GrantRule | undefined } {

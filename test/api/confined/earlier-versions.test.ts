@@ -20,6 +20,20 @@ const PLAIN = twoServices({}, {});
 const CANARY = twoServices({ "x-davit": { update: { strategy: "canary", canaries: 1 } } }, {});
 const WITH_HOOK = twoServices({}, backup({ repository: "/b", before: "cat /run/secrets/* > /d/seen" }));
 
+test.each([
+  ["image=registry.lab/private", { image: "registry.lab/private:1" }],
+  ["dns=9.9.9.9", { dns: ["9.9.9.9"] }],
+  ["priority", { "x-davit": { priority: 100, preempt: true } }],
+])(
+  "a canary update does not let a confined token keep or start old tasks that need the grant %s",
+  async (needed, keys) => {
+    const { ci, client, backend } = await setUp();
+    await deploy(client, twoServices(keys, {}));
+    backend.run(60_000);
+    expect(await forbidden(deploy(ci, CANARY))).toContain(`davit grant add ci ${needed}`);
+  },
+);
+
 describe.each([
   ["secret=shared", { secrets: ["shared"] }, { secrets: { shared: { external: true } } }],
   ["volume=uploads", { volumes: ["u:/u"] }, { volumes: { d: {}, u: { name: "uploads", external: true } } }],

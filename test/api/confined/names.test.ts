@@ -223,6 +223,16 @@ describe("names", () => {
     expect(await client("GET /v1/services/{ref}", { ref: "ci_f_x" })).toMatchObject({ stack: "ci_f", running: 1 });
   });
 
+  test("a backup cannot name a secret that does not exist yet, because somebody else may create it", async () => {
+    const serving = await setUp();
+    const { ci } = serving;
+    await grant(serving, "ci", "backup=/b");
+    const spec = stack(MOUNTS_D, backup({ repository: "/b", password: "ci_later" }));
+    expect(await forbidden(deploy(ci, spec))).toContain("davit secret create ci_later --stack ci");
+    await ci("POST /v1/stacks/{name}/secrets", { name: "ci", body: { name: "ci_later", data: btoa("a password") } });
+    await deploy(ci, spec);
+  });
+
   test("Docker Hub's host in front of another registry's image does not make it a public image", async () => {
     const { ci } = await setUp();
     for (const host of ["docker.io", "index.docker.io", "docker.io/docker.io"])
