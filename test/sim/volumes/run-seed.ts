@@ -168,6 +168,15 @@ class VolumeRun {
     }
   }
 
+  /** davit keeps an unfinished second copy of a volume whose node was removed, because nothing else may be left of it. */
+  #isLeftOver(name: string): boolean {
+    const { state } = this.#cluster;
+    const staging = parseStagingName(name);
+    if (staging?.kind !== "copying") return staging !== undefined;
+    const nodeIds = state.volumePin.get(staging.id)?.nodeIds ?? [];
+    return nodeIds.length === 0 || nodeIds.some((id) => state.node.has(id));
+  }
+
   #unmetCondition(): string | undefined {
     const { state, nodes, machine } = this.#cluster;
     if (machine.running === undefined) return "no coordinator runs";
@@ -184,7 +193,7 @@ class VolumeRun {
         return `${volume.name} on ${dataNodes.join()} has no second copy, and davit does not say why`;
     }
     for (const host of members) {
-      const staging = [...this.#model.diskOf(host).entries.keys()].find(parseStagingName);
+      const staging = [...this.#model.diskOf(host).entries.keys()].find((name) => this.#isLeftOver(name));
       if (staging !== undefined) return `${staging} is left on ${host.name}`;
     }
     return undefined;
