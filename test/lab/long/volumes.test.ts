@@ -65,9 +65,9 @@ test("`volume rm --keep-data` leaves the data on the host, and `volume prune --a
   });
   await coordinator.must(["volume", "prune", "--all", "--yes"]);
   // While Docker still has the container, the command reports the deletion as pending.
-  await waitUntil("only the kept volume is left", 60_000, async () => {
-    return (await lab.on(home, "docker volume ls -q --filter name=left_")) === "left_kept";
-  });
+  const listVolumes = () => lab.on(home, "docker volume ls -q --filter name=left_");
+  await waitUntil("the volume is deleted", 60_000, async () => !(await listVolumes()).includes("left_gone"));
+  expect(await listVolumes()).toBe("left_kept");
   await lab.on(home, "docker volume rm left_kept");
 });
 
