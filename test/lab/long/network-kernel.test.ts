@@ -29,6 +29,12 @@ beforeAll(async () => {
   await hosts.startKeeping();
   await make();
   await Promise.all([web, other, one, closed, db].map((each) => hosts.run(each)));
+  // If two hosts begin their first WireGuard handshake at the same time, it is repeated only after 5 s.
+  for (const name of hosts.names)
+    for (const { address } of web.endpoints)
+      await waitUntil(`${name} reaches ${address}`, 30_000, async () => {
+        return (await hosts.from(`web-${name}`, address, 8_080)).said === "answered";
+      });
 });
 afterAll(() => lab.down());
 
