@@ -26,6 +26,8 @@ export default defineConfig({
     include: ["test/lab/*.test.ts"],
     globalSetup: ["test/lab/global-setup.ts"],
     setupFiles: ["test/properties.ts"],
+    // The summary of a run shows only the message of a failed assertion, so the values must be in it.
+    chaiConfig: { truncateThreshold: 2_000 },
     // no test is timed: only one that hangs takes so long, however busy the machine is
     testTimeout: 300_000,
     hookTimeout: 600_000,

@@ -1,6 +1,43 @@
-import { defineConfig } from "vitest/config";
+// What takes long on real hosts: crashes, reboots, updates under load, upgrades, and the kernel's part of the network.
+
+import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config";
 import lab from "./vitest.lab.config.ts";
 
-// What takes long on real hosts: crashes, reboots, updates under load, upgrades, and the kernel's part of the network.
-// Many of these files put the hosts under load or measure a failover, so two cores are too few for a third lab.
-export default defineConfig({ ...lab, test: { ...lab.test, include: ["test/lab/long/*.test.ts"], maxWorkers: 2 } });
+/** These files mostly wait. The others put the hosts under load or measure a failover, so each needs a core. */
+const WAITING_FILES = [
+  "confined-with-admin",
+  "coordinator-restore",
+  "edge-ipv6",
+  "edge-outage",
+  "function-restore",
+  "node-data",
+  "packages",
+  "placement",
+  "replica-volumes",
+  "site-outage",
+  "ssh-join",
+  "volume*",
+].map((name) => `test/lab/{long,extended}/${name}.test.ts`);
+const LAB_COUNT = 3;
+
+function project(test: TestProjectInlineConfiguration["test"]): TestProjectInlineConfiguration {
+  return { ...lab, extends: false, test: { ...lab.test, globalSetup: [], ...test } };
+}
+
+export default defineConfig({
+  ...lab,
+  test: {
+    ...lab.test,
+    maxWorkers: LAB_COUNT,
+    projects: [
+      project({ name: "waiting", include: WAITING_FILES, maxWorkers: LAB_COUNT, sequence: { groupOrder: 1 } }),
+      project({
+        name: "busy",
+        include: ["test/lab/{long,extended}/*.test.ts"],
+        exclude: WAITING_FILES,
+        maxWorkers: 2,
+        sequence: { groupOrder: 2 },
+      }),
+    ],
+  },
+});

@@ -7,7 +7,7 @@ export default defineConfig({
   ...usual,
   test: {
     ...usual.test,
-    include: ["test/sim/long/**/*.test.ts"],
+    include: ["test/sim/{long,extended}/**/*.test.ts"],
     exclude: [],
     testTimeout: 0,
     teardownTimeout: 600_000,

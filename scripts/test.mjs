@@ -1,6 +1,6 @@
 // Runs the suites and adds up what they counted. The last line is the sum alone: "N passed, N failed, N skipped".
 // A tool counts as one check. A suite that ran nothing, or that ended without a report, is a failure; a missing lab too.
-// Usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]   (files: only these of the tests, no tools)
+// Usage: node scripts/test.mjs check|all|long|extended|kernel|standby|swarm|tutorial [file…]   (files: only these of the tests, no tools)
 
 import { spawn } from "node:child_process";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -27,7 +27,7 @@ const TOOLS = [
 ];
 /** A file of tests belongs to the last one whose folder it is in. Each runs with the commands that it names. */
 const SUITES = [
-  { name: "unit", config: "vitest.config.ts", folder: "", runsWith: ["check", "all"] },
+  { name: "unit", config: "vitest.config.ts", folder: "test", runsWith: ["check", "all"] },
   {
     name: "browser",
     config: "vitest.browser.config.ts",
@@ -44,6 +44,14 @@ const SUITES = [
     isBackground: true,
   },
   { name: "long lab", config: "vitest.long-lab.config.ts", folder: "test/lab/long", runsWith: ["long"] },
+  {
+    name: "more seeds",
+    config: "vitest.sim.config.ts",
+    folder: "test/sim/extended",
+    runsWith: ["extended"],
+    isBackground: true,
+  },
+  { name: "extended", config: "vitest.long-lab.config.ts", folder: "test/lab/extended", runsWith: ["extended"] },
   { name: "kernel", config: "vitest.kernel.config.ts", folder: "test/lab/kernel", runsWith: ["kernel"] },
   { name: "standby", config: "vitest.standby.config.ts", folder: "test/lab/standby", runsWith: ["standby"] },
   { name: "swarm", config: "vitest.swarm.config.ts", folder: "test/lab/swarm", runsWith: ["swarm"] },
@@ -181,7 +189,7 @@ function startOf(text) {
 }
 
 function suiteOf(file) {
-  return SUITES.findLast(({ folder }) => file.replace(/^\.\//, "").startsWith(folder));
+  return SUITES.findLast(({ folder }) => file.replace(/^\.\//, "").startsWith(folder)) ?? SUITES[0];
 }
 
 /** Runs steps one after the other, and adds the duration to each result. */
@@ -206,7 +214,8 @@ function runFiles() {
 /** Runs all that the command includes: the tools and the simulations in the background, beside the other suites. */
 async function runEverything() {
   const filters = what === "check" ? SLOW_UNIT_TESTS.map((pattern) => `--exclude=${pattern}`) : [];
-  const stepOf = (suite) => () => runVitest(suite, filters);
+  // The folder tells apart suites that share a configuration.
+  const stepOf = (suite) => () => runVitest(suite, [`${suite.folder}/`, ...filters]);
   const suites = SUITES.filter(({ runsWith }) => runsWith.includes(what));
   const tools = ["check", "all"].includes(what) ? TOOLS.map((tool) => () => runTool(tool)) : [];
   const results = await Promise.all([
@@ -217,8 +226,10 @@ async function runEverything() {
 }
 
 async function main() {
-  if (!["check", "all", "long", "kernel", "standby", "swarm", "tutorial"].includes(what)) {
-    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]\n");
+  if (!["check", "all", "long", "extended", "kernel", "standby", "swarm", "tutorial"].includes(what)) {
+    process.stderr.write(
+      "usage: node scripts/test.mjs check|all|long|extended|kernel|standby|swarm|tutorial [file…]\n",
+    );
     return 2;
   }
   return summarise(await (files.length > 0 ? runFiles() : runEverything()));

@@ -48,10 +48,7 @@ const untilGatewaysAre = (device: string, names: string) =>
     async () => (await nodeView(cluster, device)).edge?.gateways.join() === names,
   );
 
-test("a node with only IPv6 passes `node check` once its first handshake is done", async () => {
-  await waitUntil("the nodes reach each other", WAIT_MS, async () => {
-    return (await cluster.coordinator.cli(["node", "check", "n2", "n1"])).exitCode === 0;
-  });
+test("a node with only IPv6 passes `node check` right after its join", async () => {
   expect(await cluster.coordinator.must(["node", "check", "n2", "n1"])).not.toContain("bad");
 });
 

@@ -420,6 +420,12 @@ describe("rendered rulesets", () => {
       await expectAccepted(readFileSync(join(golden, `${name}-rules.nft`), "utf8"));
   });
 
+  test("nft accepts the rules of a service on 100 networks", async () => {
+    const networks = inNetworks(...Array.from({ length: 100 }, (_, at) => `n${at}`));
+    const view = viewOf([service(1, "web", [endpoint("10.210.1.10")], { networks })]);
+    await expectAccepted(renderRuleset(planFirewall(view, FACTS)));
+  });
+
   test("nft accepts the rulesets of random network configurations, and the diffs between them", async () => {
     const views = fc
       .sample(anyServices, 20)
