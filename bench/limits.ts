@@ -76,7 +76,7 @@ const API_CASES: readonly ApiCase[] = [
     what: "dry run of 40 ranges of 1,000 ports, with a raised limit",
     expected: "200",
     run: async (send) => [
-      await send("PATCH", "/v1/limits", { ports: 40_000 }, "admin"),
+      await send("PATCH", "/v1/limits", { ports: 40_000, rules: 1_000_000 }, "admin"),
       await deploy(send, portRanges(40), "?dryRun=1"),
     ],
   },

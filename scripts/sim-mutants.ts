@@ -1,6 +1,7 @@
-// Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. Exits with 1
-// if a mutant survives, or if the unmodified code violates an invariant. Usage: npm run sim:mutants [-- --seeds N]
-// [--workers N] [--only PART_OF_NAME] [--volumes] [--pair] [--sites]
+// Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. For code that
+// is not simulated it runs the mutant's unit test. Exits with 1 if a mutant survives, or if the unmodified code violates
+// an invariant. Usage: npm run sim:mutants [-- --seeds N] [--workers N] [--only PART_OF_NAME] [--volumes] [--pair]
+// [--sites]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -27,6 +28,7 @@ const { values } = parseArgs({
 
 /** First runs seeds that are restricted to the mutant's triggers, then unrestricted seeds. */
 async function run(mutant: Mutant): Promise<Outcome> {
+  if (mutant.test !== undefined) return await runUnitTest(mutant.name, mutant.test);
   const all = Number(values.seeds);
   const trigger = [
     ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
@@ -41,6 +43,25 @@ async function run(mutant: Mutant): Promise<Outcome> {
     if (outcome.isCaught) return outcome;
   }
   return { isCaught: false, message: `survived ${all} seeds` };
+}
+
+/** The test must pass without the mutant, or its failure would prove nothing. */
+async function runUnitTest(name: string, { file, title }: NonNullable<Mutant["test"]>): Promise<Outcome> {
+  const fails = async (config: string): Promise<boolean> => {
+    const argv = ["run", file, "-t", title, "--config", config, "--reporter", "dot"];
+    const child = Bun.spawn([process.execPath, "--bun", "node_modules/.bin/vitest", ...argv], {
+      cwd: ROOT,
+      env: { ...process.env, SIM_MUTANT: name, NO_COLOR: "1" },
+      stderr: "ignore",
+    });
+    const result = /^ +Tests +\d+ (failed|passed)/m.exec(await child.stdout.text())?.[1];
+    if (result === undefined) throw new Error(`${name}: no test of ${file} has run`);
+    return result === "failed";
+  };
+  if (await fails("vitest.config.ts"))
+    return { isCaught: false, message: `${file} fails without the mutant; it may need root` };
+  const isCaught = await fails("vitest.mutant.config.ts");
+  return { isCaught, message: `${file} ${isCaught ? "fails" : "passes"}: ${title}` };
 }
 
 /** Returns the flags that select the simulation which runs the mutant's code. */
@@ -98,13 +119,14 @@ async function watchProgress(child: {
 async function main(): Promise<number> {
   const startedMs = performance.now();
   const chosen = MUTANTS.filter(
-    ({ name, actions, isAboutPair, isAboutSites }) =>
+    ({ name, actions, test, isAboutPair, isAboutSites }) =>
       name.includes(values.only) &&
-      (!values.volumes || actions !== undefined) &&
+      (!values.volumes || (actions ?? test) !== undefined) &&
       (!values.sites || isAboutSites === true) &&
       (!values.pair || isAboutPair === true),
   );
-  for (const flags of new Map(chosen.map((mutant) => [kindFlags(mutant).join(), kindFlags(mutant)])).values()) {
+  const simulated = chosen.filter(({ test }) => test === undefined);
+  for (const flags of new Map(simulated.map((mutant) => [kindFlags(mutant).join(), kindFlags(mutant)])).values()) {
     const sound = await simulate(undefined, ["--seeds", "20", ...flags]);
     if (!sound.isCaught) continue;
     console.log(`the simulator finds something without any mutant: ${sound.message}`);

@@ -221,6 +221,10 @@ export interface Backend {
     archive: AsyncIterable<Uint8Array>,
     deletePrevious?: DeletePreviousOptions,
   ): Promise<ImportedArchive>;
+  /** Returns a value that changes when a task has had the volume, or when any of its files has changed. */
+  volumeFingerprint(id: NodeId, name: string): Promise<string>;
+  /** Rejects with `conflict` if a full disk or a container keeps the node from using its old copy or `replaced` data. */
+  checkOldData(id: NodeId, volume: string, replaced?: string): Promise<void>;
   /** Deletes the data that `receiveVolume` unpacked into the staging area. */
   discardStagedImport(id: NodeId, volume: Volume): Promise<void>;
   /**

@@ -9,6 +9,7 @@ import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackO
 import { truncateAuditEntry, type Command, withAudit } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { otherStackError } from "../core/model/stack-name.ts";
 import type { MutationResult } from "./backend.ts";
 import { confinedRefusalOf, remedyOfRefusal } from "./confined/endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
@@ -185,18 +186,17 @@ export function requireStackAccess(
   const error = auditAndCreateForbiddenError(deps, actor, action, stack ?? "no stack");
   const ownStack = stackOfScopes(actor.scopes);
   if (ownStack === undefined) throw error;
-  const target = stack === undefined ? "this request names no stack" : `this is ${stack}`;
-  throw new DavitError(
-    "forbidden",
-    `permission denied: the token '${actor.name}' is for the stack ${ownStack}, but ${target}`,
-    { hint: (stack === undefined ? missingStackHint?.(ownStack) : undefined) ?? otherTokenHint(actor, stack) },
-  );
+  throw otherStackError({ name: actor.name, stack: ownStack }, stack, {
+    hint: (stack === undefined ? missingStackHint?.(ownStack) : undefined) ?? otherTokenHint(actor, stack),
+  });
 }
 
 function otherTokenHint(actor: Actor, stack: string | undefined): string {
   const command = `davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`;
   if (confinementOfScopes(actor.scopes) === undefined) return `use another token: ${command}`;
   if (stack === undefined) return "name your stack in the request, or ask an admin";
+  if (stack.startsWith("fn-"))
+    return `davit function deploy always uses the stack fn-NAME. Declare the function with x-davit.function in your own stack's Compose file, or ask an admin for another token: ${command} --confined`;
   return `name your own stack, or ask an admin for another token: ${command} --confined. A deployment takes the stack's name from --name, from 'name' in the Compose file, or from the folder`;
 }
 

@@ -155,7 +155,7 @@ function describeStreamError(error: Error): string {
 
 export function requireWebSocket(c: ApiContext): void {
   if (c.req.header("upgrade")?.toLowerCase() !== "websocket")
-    throw new DavitError("invalid_input", "exec: this needs a websocket");
+    throw new DavitError("invalid_input", "this route needs a WebSocket");
 }
 
 export function parseArgv(text: string): readonly string[] {

@@ -4,8 +4,8 @@
 import type * as contract from "../contract/grants.ts";
 import { changeGrants } from "../core/commands/grants.ts";
 import { isActiveToken } from "../core/commands/tokens.ts";
-import { grantsFor, stackViolations } from "../core/confinement/missing-grants.ts";
-import { StackScope } from "../core/confinement/stack-scope.ts";
+import { grantWarnings } from "../core/confinement/grant-warnings.ts";
+import { missingGrantsOf } from "../core/confinement/missing-grants.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import { matchesStack, patternsOverlap } from "../core/model/stack-name.ts";
 import type { State } from "../core/model/world.ts";
@@ -18,7 +18,9 @@ export function grantHandlers(deps: ApiDependencies): Handlers<typeof contract> 
     "GET /v1/grants": () => visibleGrantViews(deps),
     "PATCH /v1/grants/{name}": async ({ params: { name }, body, actor }) => {
       await mutate(deps, actor, "grant.change", changeGrants(name, body), name);
-      return grantView(backend.world().state, name);
+      const { state } = backend.world();
+      const warnings = grantWarnings(state, name, body);
+      return { ...grantView(state, name), ...(warnings.length > 0 && { warnings }) };
     },
   };
 }
@@ -35,8 +37,8 @@ export function grantViews(state: State, nowMs: number, visiblePattern = "*"): r
   const patterns = [...state.userToken.values()].flatMap((token) =>
     token.confined === true && isActiveToken(token, nowMs) ? (token.stack ?? []) : [],
   );
-  const confinedStacks = [...state.service.values()]
-    .flatMap(({ stack }) => stack ?? [])
+  const confinedStacks = [...state.serviceVersion.values()]
+    .flatMap(({ spec }) => spec.stack ?? [])
     .filter((stack) => patterns.some((pattern) => matchesStack(pattern, stack)));
   const granted = (clusterOf(state).stackGrants ?? []).map(({ stack }) => stack);
   return [...new Set([...granted, ...confinedStacks])]
@@ -48,5 +50,5 @@ export function grantViews(state: State, nowMs: number, visiblePattern = "*"): r
 
 function grantView(state: State, stack: string): contract.StackGrantsView {
   const grants = clusterOf(state).stackGrants?.find((entry) => entry.stack === stack)?.grants ?? [];
-  return { stack, grants, missing: grantsFor(stackViolations(state, new StackScope(state, stack))) };
+  return { stack, grants, missing: missingGrantsOf(state, stack) };
 }

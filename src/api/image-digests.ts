@@ -42,13 +42,12 @@ export async function withImageDigests<Result>(
   // The tags for which a service already has a digest.
   const pinnedImages = new Set<string>();
   // The dry run finds the tags, and rejects an invalid request before any registry is asked.
-  backend.dryRun(
-    commandWith((lookup, current) => {
-      lookups.set(keyOf(lookup), lookup);
-      if (current !== undefined) pinnedImages.add(lookup.image);
-      return undefined;
-    }),
-  );
+  const collectTags = commandWith((lookup, current) => {
+    lookups.set(keyOf(lookup), lookup);
+    if (current !== undefined) pinnedImages.add(lookup.image);
+    return undefined;
+  });
+  backend.dryRun((state, context) => ({ ...collectTags(state, context), isBeforeDigestLookup: true }));
   const digests = new Map<string, string>();
   const warnings: string[] = [];
   const resolve = async (lookup: DigestLookup): Promise<void> => {

@@ -4,7 +4,7 @@
 import { confinementOfScopes } from "../auth/roles.ts";
 import type { ImageView } from "../contract/images.ts";
 import type * as contract from "../contract/images.ts";
-import { addImage, mapImagesToServices, removeImage } from "../core/commands/images.ts";
+import { addImage, imageUserFinder, removeImage } from "../core/commands/images.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
 import { hasAllBlobs, readImageContent } from "../images/config.ts";
@@ -24,11 +24,11 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
   const { backend, uploads, nodeQueries } = deps;
   const { blobs } = backend;
   const sortedViews = (images: readonly StoredImage[]): Promise<readonly ImageView[]> => {
-    const servicesByImage = mapImagesToServices(backend.world().state);
+    const usersOf = imageUserFinder(backend.world().state);
     const sorted = images.toSorted((a, b) =>
       a.name === b.name ? b.pushedAtMs - a.pushedAtMs : a.name < b.name ? -1 : 1,
     );
-    return Promise.all(sorted.map((image) => imageView(backend, image, servicesByImage)));
+    return Promise.all(sorted.map((image) => imageView(backend, image, usersOf)));
   };
   return {
     "GET /v1/images": () => sortedViews([...backend.world().state.image.values()]),
@@ -63,7 +63,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       await backend.standby.copyLayers(blobsOf(content));
       const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
       await uploads.finishPush(actor, blobsOf(content));
-      return await imageView(backend, result, mapImagesToServices(backend.world().state));
+      return await imageView(backend, result, imageUserFinder(backend.world().state));
     },
     "DELETE /v1/images/{name}": async ({ params, query, actor }) => {
       requireStackAccess(deps, actor, "image.remove", query.stack, imageStackHint);
@@ -105,7 +105,7 @@ async function* readUploadBody({ options }: ApiDependencies, { body, headers }: 
 async function imageView(
   { blobs }: Backend,
   image: StoredImage,
-  servicesByImage: ReturnType<typeof mapImagesToServices>,
+  usersOf: ReturnType<typeof imageUserFinder>,
 ): Promise<ImageView> {
   const { name, stack, reference, digest, platform, isTagged, pushedAtMs } = image;
   return {
@@ -118,6 +118,6 @@ async function imageView(
     isCurrent: isTagged,
     isComplete: await hasAllBlobs(blobs, image),
     pushedAt: toIsoTime(pushedAtMs),
-    services: [...(servicesByImage.get(reference) ?? [])].sort(),
+    services: usersOf(image),
   };
 }

@@ -17,6 +17,7 @@ import { certificateState, certificateView, certificateViews } from "./certifica
 import { healthMetricLines } from "./health-metrics.ts";
 import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
+import { waitForRoutes } from "./route-propagation.ts";
 import type * as contract from "../contract/ingress.ts";
 import { summarizeService, serviceView } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
@@ -36,9 +37,11 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
       requireStackAccess(deps, actor, "service.maintenance", service.stack);
       const command = commands.setMaintenance({ ref: service.id, ifMatch, isOn: body.on });
       const { result } = await mutate(deps, actor, "service.maintenance", command);
+      const laggingNodes = await waitForRoutes(deps, result.id);
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === result.id);
-      return serviceView(world, backend.nowMs(), summarizeService(world, result, tasks));
+      const view = serviceView(world, backend.nowMs(), summarizeService(world, result, tasks));
+      return laggingNodes.length === 0 ? view : { ...view, laggingNodes };
     },
     "GET /v1/certificates": () => certificateViews(deps),
     "GET /v1/authority": () => {

@@ -1,7 +1,7 @@
 // Limits concurrent requests, open streams and buffered request bodies. Usage is counted per caller, so that one caller
 // cannot use up the capacity of others.
 
-import { roleOfScopes } from "../auth/roles.ts";
+import { confinementOfScopes, roleOfScopes } from "../auth/roles.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Actor } from "./context.ts";
 
@@ -25,6 +25,8 @@ const MAX_NODE_STREAMS_PER_TOKEN = 40;
 const MAX_NODE_STREAMS_ALL_TOKENS = 56;
 /** All viewers together get only as many streams as a single token, so they cannot lock out deployers and admins. */
 const MAX_NODE_STREAMS_ALL_VIEWERS = MAX_NODE_STREAMS_PER_TOKEN;
+/** The confined viewers of one stack leave streams for its deployers, and for the viewers of other stacks. */
+const MAX_NODE_STREAMS_CONFINED_VIEWERS = 30;
 /** Maximum bytes of one caller's request bodies in memory at once: four bodies of the maximum size. */
 export const MAX_BUFFERED_BODY_BYTES = 64 * 1_048_576;
 
@@ -59,13 +61,19 @@ export class PerCallerLimit {
   }
 }
 
+/** The confined tokens of one stack or pattern count as one caller, or two of them could lock out all other stacks. */
+function callerOf({ id, name, scopes }: Actor): { readonly id: string; readonly name: string } {
+  const pattern = confinementOfScopes(scopes);
+  return pattern === undefined ? { id, name: `'${name}'` } : { id: `stack ${pattern}`, name: `the stack ${pattern}` };
+}
+
 /** Limits concurrent requests per token and per transport. */
 export class RequestLimits {
   readonly #perTransport = new PerCallerLimit(MAX_CONCURRENT_REQUESTS, (transportName, max) =>
     tooManyRequestsError(`${max} requests over ${transportName} are`),
   );
   readonly #perToken = new PerCallerLimit(MAX_REQUESTS_PER_TOKEN, (name, max) =>
-    tooManyRequestsError(`${max} requests of '${name}' are`),
+    tooManyRequestsError(`${max} requests of ${name} are`),
   );
 
   /** Counts a request against the limit of its transport. Returns the release function. */
@@ -75,7 +83,7 @@ export class RequestLimits {
 
   /** Counts a request against the limit of its token. Returns the release function. */
   acquireForToken(actor: Actor): () => void {
-    return this.#perToken.acquire(actor);
+    return this.#perToken.acquire(callerOf(actor));
   }
 }
 
@@ -88,6 +96,7 @@ function tooManyRequestsError(subject: string): DavitError {
 /** Limits the streams, such as logs, commands and listings of backups, that tokens have open on each node. */
 export class NodeStreamLimits {
   readonly #perToken = new PerCallerLimit(MAX_NODE_STREAMS_PER_TOKEN, tooManyStreamsError);
+  readonly #confinedViewers = new PerCallerLimit(MAX_NODE_STREAMS_CONFINED_VIEWERS, tooManyStreamsError);
   readonly #allViewers = new PerCallerLimit(MAX_NODE_STREAMS_ALL_VIEWERS, tooManyStreamsError);
   readonly #allTokens = new PerCallerLimit(MAX_NODE_STREAMS_ALL_TOKENS, tooManyStreamsError);
 
@@ -95,12 +104,15 @@ export class NodeStreamLimits {
    * Counts a stream against the limits of a node and returns the release function. The socket's owner is not limited.
    * Throws `too_many`.
    */
-  acquire({ id, name, scopes }: Actor, node: { readonly id: string; readonly name: string }): () => void {
-    if (id === "socket") return () => undefined;
-    const releases = [this.#perToken.acquire({ id: `${node.id} ${id}`, name: `'${name}' on ${node.name}` })];
+  acquire(actor: Actor, node: { readonly id: string; readonly name: string }): () => void {
+    if (actor.id === "socket") return () => undefined;
+    const { id, name } = callerOf(actor);
+    const isViewer = roleOfScopes(actor.scopes) === "viewer";
+    const releases = [this.#perToken.acquire({ id: `${node.id} ${id}`, name: `${name} on ${node.name}` })];
     try {
-      if (roleOfScopes(scopes) === "viewer")
-        releases.push(this.#allViewers.acquire({ id: node.id, name: `viewers on ${node.name}` }));
+      if (isViewer && confinementOfScopes(actor.scopes) !== undefined)
+        releases.push(this.#confinedViewers.acquire({ id: `${node.id} ${id}`, name: `${name} on ${node.name}` }));
+      if (isViewer) releases.push(this.#allViewers.acquire({ id: node.id, name: `viewers on ${node.name}` }));
       releases.push(this.#allTokens.acquire({ id: node.id, name: `tokens on ${node.name}` }));
     } catch (error) {
       for (const release of releases) release();
@@ -126,6 +138,6 @@ export class NodeStreamLimits {
 
 function tooManyStreamsError(callerName: string, max: number): DavitError {
   return new DavitError("too_many", `too many log streams and exec sessions: ${callerName} already has ${max} open`, {
-    hint: "close some `logs --follow` or `exec`",
+    hint: "close some `logs --follow` or `exec`, or wait until others have closed theirs",
   });
 }

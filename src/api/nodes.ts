@@ -260,13 +260,6 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
   const engineFailure = conditions.find(({ name }) => name === "engine");
   const engineError = engineFailure === undefined ? undefined : describeCondition("engine", engineFailure);
   const routesStale = sessionStatus.routesLagMs > DEREGISTRATION_TIMEOUT_MS;
-  const reservations = tasks
-    .filter((task) => !hasTerminated(world.state.taskStatus.get(task.id)))
-    .map(
-      (task) =>
-        world.state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template.resources
-          .reservations ?? NO_RESOURCES,
-    );
   return {
     id: node.id,
     index: node.index,
@@ -307,11 +300,29 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     agentKey: node.agentKey,
     resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),
     ...optionalField("genericIds", genericResourceIds(node.generic)),
-    reservedByTasks: reservations.reduce(addResources, NO_RESOURCES),
+    reservedByTasks: reservedBy(world, tasks),
+    ...optionalField("keptVolumes", keptVolumesOn(world, node)),
     ...optionalField("measured", isLost(world, node.id) ? undefined : world.metrics.get(node.id)),
     tasks: tasks.length,
     joinedAt: toIsoTime(node.joinedAtMs),
   };
+}
+
+function reservedBy({ state }: World, tasks: readonly Task[]): NodeView["reservedByTasks"] {
+  const reservations = tasks
+    .filter((task) => !hasTerminated(state.taskStatus.get(task.id)))
+    .map(
+      (task) =>
+        state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template.resources.reservations ??
+        NO_RESOURCES,
+    );
+  return reservations.reduce(addResources, NO_RESOURCES);
+}
+
+function keptVolumesOn({ state }: World, { id }: Node): NodeView["keptVolumes"] {
+  const [cluster] = state.cluster.values();
+  const volumes = cluster?.removedVolumesWithData?.filter(({ nodeIds }) => nodeIds.includes(id)) ?? [];
+  return volumes.length === 0 ? undefined : volumes.map(({ name }) => name);
 }
 
 function edgeFieldsOf(

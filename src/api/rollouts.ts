@@ -5,6 +5,7 @@ import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
 import { specOf, versionsOf } from "../core/commands/versions.ts";
+import { changedVolumeWarnings } from "../core/facts/changed-volumes.ts";
 import { supersedeCauseOf, isInProgress, phaseOf } from "../core/facts/rollouts.ts";
 import type { Service, ServiceVersion } from "../core/model/records.ts";
 import type { RolloutDetailView, RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
@@ -20,14 +21,18 @@ export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract
   const { backend } = deps;
 
   const commandHandler =
-    (action: string, command: typeof pauseRollout): Handlers<typeof contract>["POST /v1/rollouts/{ref}/pause"] =>
+    (action: string, command: typeof pauseRollout): Handlers<typeof contract>["POST /v1/rollouts/{ref}/abort"] =>
     async ({ params, actor, ifMatch }) => {
-      const { id, stack } = resolveService(backend.world().state, params.ref);
+      const before = resolveService(backend.world().state, params.ref);
+      const { id, stack } = before;
+      const specBefore = specOf(backend.world().state, before);
       requireStackAccess(deps, actor, action, stack);
       const service = (await mutate(deps, actor, action, command({ ref: id, ifMatch }))).result;
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === id);
-      return serviceView(world, backend.nowMs(), summarizeService(world, service, tasks));
+      const view = serviceView(world, backend.nowMs(), summarizeService(world, service, tasks));
+      const warnings = changedVolumeWarnings(specBefore, specOf(world.state, service));
+      return { ...view, ...(warnings.length > 0 && { warnings }) };
     };
   return {
     "GET /v1/rollouts": ({ query }) => rolloutViews(backend.world(), query.stack),

@@ -8,11 +8,16 @@ import type { Task } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 
 /** The progress message mentions the wait for routes only after this time. Route propagation is usually faster. */
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
 /** A proxy reloads at most once a minute, and a reload may take 15 s. */
 const RELOAD_TIMEOUT_MS = 90_000;
+/** Longer than a node's lease, so that a dead node is lost by then, and shorter than a client waits for a response. */
+const REQUEST_WAIT_MS = 8_000;
+/** No change notification fires when nodes apply routes. */
+const POLL_INTERVAL_MS = 50;
 
 /**
  * The state at one point in time. `revision` is the number of the last commit in `world`. `nowMs` can come from any
@@ -82,6 +87,20 @@ export class RoutePropagation {
     this.#isWaiting = true;
     const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for ${names} to apply the new routes`;
     return { ...view, done: false, message: `${view.message}${waitSuffix}` };
+  }
+}
+
+/** Waits until the nodes that serve a service have applied the present routes. Returns the names of those that have not. */
+export async function waitForRoutes(
+  { backend, options }: ApiDependencies,
+  serviceId: string,
+): Promise<readonly string[]> {
+  const revision = backend.revision();
+  const tasks = [...backend.world().state.task.values()].filter((task) => task.serviceId === serviceId);
+  for (let waitedMs = 0; ; waitedMs += POLL_INTERVAL_MS) {
+    const laggingNodes = nodesWithOutdatedRoutes(backend.world(), revision, tasks);
+    if (laggingNodes.length === 0 || waitedMs >= REQUEST_WAIT_MS) return laggingNodes.map(({ name }) => name);
+    await new Promise<void>((resolve) => void options.clock.after(POLL_INTERVAL_MS, resolve));
   }
 }
 

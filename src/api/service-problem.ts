@@ -3,6 +3,7 @@
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
+import { isOnHoldFor } from "../core/facts/blocked-volumes.ts";
 import { type CrashLoop, findCrashLoop } from "../core/facts/crash-loops.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { lacksDockerChains } from "../core/facts/docker-errors.ts";
@@ -69,6 +70,16 @@ const RULES: readonly Rule[] = [
       nodeId === undefined && waitReason !== undefined && waitsFor === undefined,
     cause: "placement",
     hint: PLACEMENT_HINT,
+  },
+  {
+    applies: (task, status, { state }) =>
+      status?.state === "ready" &&
+      task.isPrepareOnly !== true &&
+      [...state.volume.values()].some(
+        (volume) => task.volumes.includes(volume.name) && isOnHoldFor(state, volume, task),
+      ),
+    cause: "placement",
+    hint: "davit status says why its volume is on hold",
   },
   {
     applies: (_, status) => isNotListening(status),
@@ -300,7 +311,7 @@ function taskHint(world: World, service: Service, task: Task, { cause, hint }: O
 function placementHint(world: World, service: Service, task?: Task): string {
   const { volume, node } = misplacedVolumeOf(world, service, task) ?? {};
   if (volume !== undefined && node !== undefined)
-    return `the data of ${volume.name} is on ${node.name}, which the service's constraints exclude. Change the constraints, or move the data to a node that meets them: davit volume move ${volume.name} NODE. If such a node still has an old copy, davit volume use ${volume.name} --node NODE switches back to it`;
+    return `the data of ${volume.name} is on ${node.name}, which the service's constraints exclude. Change the constraints, or move the data to a node that meets them: davit volume move ${volume.name} NODE. If such a node still has an old copy, davit volume use ${volume.name} --node NODE switches back to it, without the later writes`;
   const downNode = world.state.node.get(downNodeOf(world, service, "placement", task) ?? "");
   if (downNode === undefined) return PLACEMENT_HINT;
   return `repair the node ${downNode.name}. To do without it, change what the service asks for (replicas, constraints, resources, ports), or provide another node that meets these requirements`;

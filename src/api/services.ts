@@ -13,7 +13,7 @@ import {
   scaleService,
   updateService,
 } from "../core/commands/services.ts";
-import { changedVolumeWarnings } from "../core/commands/stacks/rollback-stack.ts";
+import { changedVolumeWarnings } from "../core/facts/changed-volumes.ts";
 import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.ts";
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";

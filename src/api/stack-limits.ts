@@ -4,9 +4,9 @@
 import { confinementOfScopes, stackOfScopes } from "../auth/roles.ts";
 import type * as contract from "../contract/limits.ts";
 import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "../core/commands/limits.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { hasConfinedWriter } from "../core/facts/confined-stacks.ts";
 import { LIMIT_NAMES, limitOf } from "../core/model/limits.ts";
-import { matchesStack } from "../core/model/stack-name.ts";
+import { matchesStack, otherStackError } from "../core/model/stack-name.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { optionalField } from "./view-helpers.ts";
@@ -17,10 +17,7 @@ export function limitHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const pattern = confinementOfScopes(actor.scopes);
       const scope = query.stack ?? pattern ?? stackOfScopes(actor.scopes);
       if (pattern === undefined || matchesStack(pattern, scope)) return limitsView(deps, scope);
-      throw new DavitError(
-        "forbidden",
-        `permission denied: the token '${actor.name}' is for the stack ${pattern}, but this is ${scope}`,
-      );
+      throw otherStackError({ name: actor.name, stack: pattern }, scope);
     },
     "PATCH /v1/limits": async ({ query, body, actor }) => {
       await mutate(deps, actor, "limits.update", setLimits(query.stack, body), query.stack);
@@ -46,7 +43,7 @@ function limitsView({ backend, uploads }: ApiDependencies, scope: string | undef
           ? uploaders.map(({ actor, bytes }) => ({ by: actor.name, used: bytes }))
           : sizes.map(({ stack, size }) => ({ by: stack, used: size[name] }));
       const [largest] = consumers.filter(({ used }) => used > 0).toSorted((a, b) => b.used - a.used);
-      const limit = limitOf(settings, name, scope);
+      const limit = limitOf(settings, name, scope, hasConfinedWriter(state, scope));
       return { name, limit, used: largest?.used ?? 0, ...optionalField("usedBy", largest?.by) };
     }),
     settings: settings

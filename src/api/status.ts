@@ -6,6 +6,7 @@ import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
 import { dismissRestoreWarnings } from "../core/commands/restore.ts";
 import { currentVersion } from "../core/commands/versions.ts";
+import { withAdminNotes } from "../core/confinement/hidden-texts.ts";
 import { hasFailed, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import type { Service, Task } from "../core/model/records.ts";
 import { type State, versionKey } from "../core/model/world.ts";
@@ -31,14 +32,26 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/status": ({ actor }) => {
       const views = clusterViews(deps);
       const stack = allowedStackOf(deps, actor);
-      const problems = findProblems(views, deps.backend.nowMs()).filter((problem) => isProblemVisible(problem, stack));
+      const problems = problemsOf(deps, views).filter((problem) => isProblemVisible(problem, stack));
       return stack === undefined ? { problems, controllers: views.controllers } : { stack, problems, controllers: [] };
     },
     "DELETE /v1/restore-warnings": async ({ actor }) => {
       const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestoreWarnings());
-      return { unresolved: groupMissing(result).map(({ title }) => title) };
+      const endedHolds = result.flatMap((item) =>
+        item.kind === "service" && item.heldVolumes !== undefined
+          ? `the newest mounts of ${item.name}, which can now start on ${item.heldVolumes.join(", ")}`
+          : [],
+      );
+      return { unresolved: [...groupMissing(result).map(({ title }) => title), ...endedHolds] };
     },
   };
+}
+
+/** Finds the problems. A confined token is told which of their remedies need an admin. */
+export function problemsOf(deps: ViewDependencies, views: ClusterViews): readonly contract.ClusterProblem[] {
+  const problems = findProblems(views, deps.backend.nowMs());
+  if (deps.confinedGrantViews === undefined) return problems;
+  return problems.map((problem) => ({ ...problem, remedy: withAdminNotes(problem.remedy) }));
 }
 
 export function clusterViews(deps: ViewDependencies): ClusterViews {

@@ -89,9 +89,9 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
       // neither, `since` stays undefined, and only new events are sent.
       const since = requestedSince ?? (logBounds && (await seqBeforeLast(deps, actor, logBounds, query.last)));
       if (
-        since !== undefined &&
+        requestedSince !== undefined &&
         logBounds !== undefined &&
-        (since + 1 < logBounds.oldestSeq || since > logBounds.newestSeq)
+        (requestedSince + 1 < logBounds.oldestSeq || requestedSince > logBounds.newestSeq)
       ) {
         return problemResponse(
           new DavitError(
@@ -126,11 +126,11 @@ async function seqBeforeLast(
   { oldestSeq, newestSeq }: EventPage,
   last = Infinity,
 ): Promise<number> {
-  if (last === Infinity || confinementOfScopes(actor.scopes) === undefined)
-    return Math.max(0, oldestSeq - 1, newestSeq - last);
-  // A confined token sees only some of the events, so they must be read to be counted.
+  if (last === Infinity) return 0;
+  if (confinementOfScopes(actor.scopes) === undefined && newestSeq - last >= oldestSeq) return newestSeq - last;
+  // A confined token sees only some of the events, and the older ones have gaps. So they must be read to be counted.
   const { events } = await backend.events(0, Number.MAX_SAFE_INTEGER);
-  return events.at(-last - 1)?.seq ?? Math.max(0, oldestSeq - 1);
+  return events.at(-last - 1)?.seq ?? 0;
 }
 
 /** Converts a time with a zone, or a duration before now, to wall-clock milliseconds. Throws `invalid_input`. */

@@ -7,14 +7,13 @@ import type { ClusterProblem } from "../contract/status.ts";
 import type { UsageView } from "../contract/usage.ts";
 import type * as contract from "../contract/watch.ts";
 import { reasonOf } from "../core/model/errors.ts";
-import { findProblems } from "../core/problems/find-problems.ts";
 import { Loop } from "../ports/loop.ts";
 import type { Handlers } from "./bind.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import { certificateViews } from "./certificate-views.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { rolloutViews } from "./rollouts.ts";
-import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
+import { clusterViews, isProblemVisible, allowedStackOf, problemsOf } from "./status.ts";
 
 /** Changes within this time are sent together. */
 const BATCH_DELAY_MS = 250;
@@ -132,7 +131,7 @@ function snapshotOf(deps: ApiDependencies): Snapshot {
       volumes: indexBy("id", views.volumes),
       certificates: indexBy("name", certificateViews(deps)),
     },
-    problems: findProblems(views, deps.backend.nowMs()),
+    problems: problemsOf(deps, views),
   };
 }
 

@@ -52,6 +52,7 @@ async function changeGrants(
   const client = await context.client();
   const view = await client("PATCH /v1/grants/{name}", { name, body });
   printResult(context, `${name} has ${view.grants.length === 0 ? "no grants" : `the grants ${view.grants.join(" ")}`}`);
+  for (const warning of view.warnings ?? []) printInfo(context, `warning: ${warning}`);
   warnOfMissingGrants(context, [view]);
 }
 

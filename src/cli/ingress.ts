@@ -7,7 +7,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, prin
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeServiceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
-import { formatBytes } from "./render/units.ts";
+import { formatBytes } from "../core/model/format-bytes.ts";
 import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "./logs/flags.ts";
 import { printLogs } from "./logs/print.ts";
 

@@ -32,6 +32,7 @@ export const limits = buildCommand<Flags, [], CliContext>({
       tasks: limitFlag("tasks", "the replicas of all services of a stack"),
       ports: limitFlag("ports", "the published ports of a stack"),
       routes: limitFlag("routes", "the ingress routes of a stack, together with their users"),
+      rules: limitFlag("rules", "the firewall rules and DNS entries that a stack adds to each node"),
       volumes: limitFlag("volumes", "the volumes of a stack"),
       specifications: limitFlag("specifications", "the size of a stack's settings, configs and secrets"),
       images: limitFlag("images", "the size of the images that the cluster stores for a stack"),

@@ -3,7 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
-import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, shortImage } from "./render/units.ts";
@@ -98,6 +98,7 @@ const rolloutAbort = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/abort", { ref });
     printResult(this, `${service.name} returns to version ${service.version}`);
+    for (const warning of service.warnings ?? []) printInfo(this, `warning: ${warning}`);
     await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },
 });

@@ -9,6 +9,7 @@ import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { validateTarStream } from "../core/protocol/tar-validation.ts";
+import { combineLatest } from "./combine-streams.ts";
 import { commandParameters, openExec } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
@@ -217,7 +218,29 @@ async function* streamLogs(
   }
 }
 
+/** This many IDs make a URL of 7 KiB. The coordinator accepts 16 KiB of headers, and many proxies only 8 KiB. */
+const MAX_IDS_PER_REQUEST = 200;
+
 async function* streamProgress(
+  transport: Transport,
+  ids: readonly string[],
+  waitMonitor: boolean,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<readonly ProgressView[]> {
+  if (ids.length <= MAX_IDS_PER_REQUEST) return yield* streamProgressOfBatch(transport, ids, waitMonitor, signal);
+  const finished = new AbortController();
+  const ended = AbortSignal.any([finished.signal, ...(signal === undefined ? [] : [signal])]);
+  const batches = Map.groupBy(new Set(ids), (_, index) => Math.floor(index / MAX_IDS_PER_REQUEST));
+  try {
+    yield* combineLatest(
+      [...batches.values()].map((batch) => streamProgressOfBatch(transport, batch, waitMonitor, ended)),
+    );
+  } finally {
+    finished.abort();
+  }
+}
+
+async function* streamProgressOfBatch(
   transport: Transport,
   ids: readonly string[],
   waitMonitor: boolean,

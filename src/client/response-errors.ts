@@ -14,6 +14,11 @@ export function errorFromResponse(status: number, body: string): DavitError {
   } catch {
     // the response is not from davit, but from a proxy or another server on that port
   }
+  // The HTTP server refuses such a request before davit sees it.
+  if (status === 414 || status === 431)
+    return new DavitError("too_large", `the URL or the headers of the request are too long (status ${status})`, {
+      hint: "name fewer objects in one command",
+    });
   return new NoAnswerError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
     hint: "check the address: another program answers there",
   });

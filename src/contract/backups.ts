@@ -28,6 +28,8 @@ export const volumeBackupSchema = z
      * davit removes no old backups.
      */
     hasShrunk: optional(z.literal(true)),
+    /** Set if davit holds back the setting `keep`, because backups may have data that the volume lacks. */
+    hasProtectedBackups: optional(z.literal(true)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),
     /** When the next backup is due. Absent without a schedule. */
@@ -136,11 +138,18 @@ export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
       deletePrevious: optional(
         z.boolean().openapi({
           description:
-            "if the node has no space for both the backup and the volume's data, delete that data for good; no container may be using it",
+            "if the node has no space for both the backup and the volume's data, delete that data for good; no container may use or change it after this request",
         }),
       ),
     })
     .openapi("RestoreVolumeRequest"),
+  answer: volumeBackupSchema,
+});
+
+export const cancelVolumeRestore = endpoint("DELETE /v1/volumes/{ref}/restore", {
+  summary: "Cancels a restore that waits or is still downloading its backup",
+  access: "deploy",
+  ifMatch: true,
   answer: volumeBackupSchema,
 });
 

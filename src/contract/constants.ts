@@ -92,6 +92,10 @@ export type ErrorKind =
   | "no_space_for_both"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
   | "backup_refused"
+  /** Like `backup_refused`, where the backups are those of an earlier volume with the same name. */
+  | "earlier_backups"
+  /** `--delete-previous` has deleted nothing, because the data has been used or changed since the command. */
+  | "data_changed"
   /** The coordinator that got the request is not the primary, and cannot reach a primary. Nothing was done. */
   | "no_primary";
 
@@ -139,7 +143,16 @@ export type ErrorCode =
   | "internal";
 
 /** The limits that an admin can change. src/core/model/limits.ts has their defaults. */
-export const LIMIT_NAMES = ["tasks", "ports", "routes", "volumes", "specifications", "images", "uploads"] as const;
+export const LIMIT_NAMES = [
+  "tasks",
+  "ports",
+  "routes",
+  "rules",
+  "volumes",
+  "specifications",
+  "images",
+  "uploads",
+] as const;
 export type LimitName = (typeof LIMIT_NAMES)[number];
 
 /**

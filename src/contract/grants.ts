@@ -11,8 +11,10 @@ const stackGrantsSchema = z
     /** The name of a stack, or a pattern such as `shop-pr*`. */
     stack: text,
     grants: z.array(text),
-    /** The grants that the deployed stack needs and lacks. While any is missing, confined tokens cannot change it. */
+    /** The grants that the stack's services and old tasks need and lack. Confined tokens cannot keep those settings. */
     missing: z.array(text),
+    /** Only after a change, and only if there are any. */
+    warnings: optional(z.array(text)),
   })
   .openapi("StackGrants");
 export type StackGrantsView = Infer<typeof stackGrantsSchema>;

@@ -4,7 +4,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { count } from "./fields.ts";
-import { serviceSchema } from "./services.ts";
+import { maintainedServiceSchema } from "./services.ts";
 import { accessLogQuery } from "./tasks.ts";
 import type { Infer } from "./infer.ts";
 
@@ -141,11 +141,11 @@ export const getAccessLog = endpoint("GET /v1/services/{ref}/access-log", {
 });
 
 export const setMaintenance = endpoint("POST /v1/services/{ref}/maintenance", {
-  summary: "Turns the maintenance page of a service on or off",
+  summary: "Turns the maintenance page of a service on or off, and waits for the nodes to apply that",
   access: "deploy",
   ifMatch: true,
   body: maintenanceRequestSchema,
-  answer: serviceSchema,
+  answer: maintainedServiceSchema,
 });
 
 export const listCertificates = endpoint("GET /v1/certificates", {

@@ -84,6 +84,8 @@ const nodeSchema = z
      * limit is the time that a stopping task waits for all nodes to update their routes.
      */
     routesStale: z.boolean(),
+    /** The names of removed volumes whose data was left on this node, as by `davit volume rm --keep-data`. */
+    keptVolumes: optional(z.array(text)),
     unseenSince: optional(timestamp),
     labels: labelsSchema,
     engineLabels: labelsSchema,

@@ -4,7 +4,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { versionSourceSchema } from "./service-spec.ts";
-import { serviceSchema } from "./services.ts";
+import { changedServiceSchema, serviceSchema } from "./services.ts";
 import { ROLLOUT_STATES } from "./constants.ts";
 import type { Infer } from "./infer.ts";
 
@@ -111,7 +111,7 @@ export const abortRollout = endpoint("POST /v1/rollouts/{ref}/abort", {
   summary: "Cancels a rollout and returns to the previous version",
   access: "deploy",
   ifMatch: true,
-  answer: serviceSchema,
+  answer: changedServiceSchema,
   etag: true,
 });
 

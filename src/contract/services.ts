@@ -165,9 +165,14 @@ export const serviceSchema = z.object(serviceFields).openapi("Service");
 export type ServiceView = Infer<typeof serviceSchema>;
 
 /** `warnings` says what the change does to the service's data. Absent if there are no warnings. */
-const changedServiceSchema = z
+export const changedServiceSchema = z
   .object({ ...serviceFields, warnings: optional(z.array(text)) })
   .openapi("ChangedService");
+
+/** `laggingNodes` have not applied the change within a few seconds, and answer as before until they do. */
+export const maintainedServiceSchema = z
+  .object({ ...serviceFields, laggingNodes: optional(z.array(text)) })
+  .openapi("MaintainedService");
 
 const serviceVersionSchema = z.object({
   version: integer,

@@ -131,7 +131,7 @@ export type ProgressView = Infer<typeof progressSchema>;
 
 /** A query parameter can be given once (a string) or several times (an array). */
 const serviceIdsParam = z
-  .union([z.string(), z.array(z.string()).max(500)])
+  .union([z.string(), z.array(z.string()).max(500)], { error: "name from 1 to 500 services" })
   .openapi({ type: "array", items: { type: "string" }, description: "IDs or names of services" });
 
 const lastParam = optional(

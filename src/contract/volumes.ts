@@ -15,6 +15,8 @@ const volumeSchema = z
     stack: optional(text),
     driver: text,
     external: z.boolean(),
+    /** Set if the stack that created the volume has since declared it as external. Only a command that names it deletes it. */
+    isDeclaredExternal: optional(z.literal(true)),
     /**
      * Set if each replica of a service gets its own volume. The field lists the names of those volumes. This volume is
      * then only their template and has no data. Absent until one of those volumes exists.
@@ -41,6 +43,8 @@ const volumeSchema = z
     removedNodes: optional(z.array(text)),
     /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */
     oldOn: optional(z.array(text)),
+    /** Names of the nodes with files in a Docker volume of this name that davit has neither created nor used. */
+    otherDataOn: optional(z.array(text)),
     /** The nodes whose stale data or second copy has no files. */
     emptyOn: optional(z.array(text)),
     /**
@@ -49,11 +53,20 @@ const volumeSchema = z
      */
     lastUsed: optional(z.array(z.object({ node: text, at: z.iso.datetime(), isInUse: optional(z.literal(true)) }))),
     /**
+     * The old copies that were in use until a promotion, a restore or `forget` left them behind, or even longer. The
+     * current data lacks what was written there from `since` to `until`. Each time is absent if it is unknown.
+     */
+    oldCopyWrites: optional(
+      z.array(z.object({ node: text, since: optional(z.iso.datetime()), until: optional(z.iso.datetime()) })),
+    ),
+    /** Set if the current data comes from a promotion, and this backup was newer than the second copy. */
+    skippedBackup: optional(z.object({ snapshot: text, newerByMs: z.number(), promotedAt: z.iso.datetime() })),
+    /**
      * Set while the volume is blocked because davit cannot tell which node has the newest data. No new task may use the
      * volume, but running tasks continue.
      */
     hold: optional(z.object({ reason: text, hint: text })),
-    /** Set if the node in `nodes` no longer has the data, because it was deleted outside davit. */
+    /** Set if the node in `nodes` no longer has the data. */
     isMissing: optional(z.literal(true)),
     /** The nodes on which the separate data of a global service was deleted outside davit. */
     missingOn: optional(z.array(text)),
@@ -78,6 +91,8 @@ const volumeSchema = z
         isKeptCopy: optional(z.literal(true)),
       }),
     ),
+    /** The volumes with this volume's replaced data, except on nodes that are down. The last to be replaced is first. */
+    replacedData: optional(z.array(z.object({ name: text, node: text, at: z.iso.datetime() }))),
     /** The second copy of the data, on another node, if `x-davit.copies` asks for one. */
     copy: optional(
       z.object({
@@ -86,6 +101,8 @@ const volumeSchema = z
         at: optional(z.iso.datetime()),
         /** Set if the copy still has the data that an import or a restore has replaced. */
         isOfEarlierData: optional(z.literal(true)),
+        /** Set if this volume's data is gone, and a promotion would also set back volumes that still have theirs. */
+        includesIntactVolumes: optional(z.literal(true)),
         /** Why the last sync failed. Absent if it succeeded. */
         message: optional(text),
       }),
@@ -133,6 +150,11 @@ const volumeSchema = z
     backup: optional(volumeBackupSchema),
     /** Names of the services that mount it. */
     services: optional(z.array(text)),
+    /**
+     * For a volume that no service mounts: the services that mount it in another of their stored versions, as after a
+     * rollback. It may have their newest data.
+     */
+    formerServices: optional(z.array(text)),
     index: z.int(),
   })
   .openapi("Volume");
@@ -212,6 +234,7 @@ export const removeVolume = endpoint("DELETE /v1/volumes/{ref}", {
 export const removeOldCopies = endpoint("DELETE /v1/volumes/{ref}/old-copies", {
   summary: "Deletes the stale data of a volume that `volume move` or `volume forget` has left on nodes",
   access: "deploy",
+  query: z.strictObject({ node: z.exactOptional(shortText.openapi({ description: "only on this node: name or ID" })) }),
   ifMatch: true,
 });
 

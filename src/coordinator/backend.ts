@@ -15,6 +15,7 @@ import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
+import { guardSharedNames } from "../core/confinement/shared-names.ts";
 import { guardTokenContent } from "../core/confinement/token-content.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type TokenId } from "../core/model/ids.ts";
@@ -36,6 +37,7 @@ import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { NodeJoiner } from "./nodes/join.ts";
+import type { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
 import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import type { VolumeClient } from "./volumes/volume-client.ts";
 import { findMissingVolumes, type VolumeStoreClient } from "./volumes/volume-store-client.ts";
@@ -68,11 +70,12 @@ export type BackendInput = {
   readonly calls: AgentCalls;
   readonly volumes: Pick<
     VolumeClient,
-    "sizes" | "findContinued" | "exportArchive" | "importArchive" | "discardStaging"
+    "sizes" | "findContinued" | "fingerprint" | "checkOldData" | "exportArchive" | "importArchive" | "discardStaging"
   >;
   readonly volumeStore: Pick<VolumeStoreClient, "list">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
+  readonly stagingCleanup: Pick<StagingCleanupController, "checkAgain">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;
   /** If davit has found a lost node at a new address, returns the command with which a user can set that address. */
@@ -129,8 +132,9 @@ export function createBackend(input: BackendInput): Backend {
     revision: () => queue.revision,
     epoch: () => input.epoch,
     nowMs: () => clock.nowMs(),
-    mutate: (command) => queue.commit((state) => withinLimits(guardTokenContent(command))(state, context())),
-    dryRun: (command) => withinLimits(guardTokenContent(command))(queue.state, context()).result,
+    mutate: (command) =>
+      queue.commit((state) => withinLimits(guardSharedNames(guardTokenContent(command)))(state, context())),
+    dryRun: (command) => withinLimits(guardSharedNames(guardTokenContent(command)))(queue.state, context()).result,
     auditDeniedRequest: (entry) => input.auditLog.add(entry),
     onChange: (listener) => coordinator.onChange(listener),
     events: (sinceSeq, limit) => store.events(sinceSeq, limit),
@@ -248,6 +252,8 @@ type VolumeCalls = Pick<
   | "repositorySnapshots"
   | "readVolume"
   | "receiveVolume"
+  | "volumeFingerprint"
+  | "checkOldData"
   | "discardStagedImport"
   | "checkVolumeMove"
 >;
@@ -261,9 +267,17 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
     readVolume: (id, volume) => input.volumes.exportArchive(nodeOf(input, id), volume),
-    receiveVolume: (id, ...upload) => input.volumes.importArchive(nodeOf(input, id), ...upload),
+    // An upload has no record, so nothing else tells the cleanup of data that the node could not delete at once.
+    receiveVolume: (id, ...upload) =>
+      input.volumes.importArchive(nodeOf(input, id), ...upload).catch((error: unknown) => {
+        input.stagingCleanup.checkAgain(id);
+        throw error;
+      }),
+    volumeFingerprint: (id, name) => input.volumes.fingerprint(nodeOf(input, id), name),
+    checkOldData: (id, ...names) => input.volumes.checkOldData(nodeOf(input, id), ...names),
     checkVolumeMove: (transfer) => input.transfers.checkMove(transfer),
-    discardStagedImport: (id, volume) => input.volumes.discardStaging(nodeOf(input, id), volume),
+    discardStagedImport: (id, volume) =>
+      input.volumes.discardStaging(nodeOf(input, id), volume).finally(() => input.stagingCleanup.checkAgain(id)),
   };
 }
 

@@ -15,7 +15,7 @@ import type { HostCommands } from "../ports/host-shell.ts";
 import type { Log } from "../ports/log.ts";
 import type { Random } from "../ports/random.ts";
 import { HandshakeLimits } from "../ssh/handshake-limits.ts";
-import { deleteVolume } from "../ssh/volumes/host-volumes.ts";
+import { deleteVolume, filesSince } from "../ssh/volumes/host-volumes.ts";
 import { createKeyPair } from "../ssh/key-pair.ts";
 import { NodeLinks } from "../ssh/node-links.ts";
 import { createAgentCalls } from "./agent-client/agent-calls.ts";
@@ -113,6 +113,7 @@ type HostOperations = Pick<
   | "volumeStore"
   | "transfers"
   | "backups"
+  | "stagingCleanup"
   | "cleanupMessageOf"
   | "addressAdviceFor"
   | "links"
@@ -142,6 +143,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const {
     transfers,
     backups,
+    stagingCleanup,
     all: volumeControllers,
   } = createVolumeControllers(
     context,
@@ -150,7 +152,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       replicas: createVolumeReplicaClient(transports),
       store: volumeStore,
       restic: createResticClient(createRepositoryClient(transports, createLegacyRestic(transports))),
-      deleteOnNode: volumeDeleter(input, agentShell),
+      ...deletionClients(input, agentShell),
     },
     backupInputOf(input),
   );
@@ -164,6 +166,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     volumeStore,
     transfers,
     backups,
+    stagingCleanup,
     cleanupMessageOf: (id) => hostCleanup.lastErrorOf(id),
     addressAdviceFor: (node) => addressChanges.adviceFor(node),
     links,
@@ -228,18 +231,23 @@ function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: Ag
 }
 
 /** Deletes the data of removed volumes through the nodes' container engines. */
-function volumeDeleter(
+function deletionClients(
   { queue }: HostOperationsInput,
   agentShell: (node: Node) => HostCommands,
-): VolumeClients["deleteOnNode"] {
-  return async (id, volume, wasUsed) => {
-    const node = queue.state.node.get(id);
-    if (node === undefined) return false;
-    return await deleteVolume(agentShell(node), { volume, clusterId: clusterOf(queue.state).id, wasUsed });
+): Pick<VolumeClients, "deleteOnNode" | "filesSince"> {
+  return {
+    filesSince: (node, volume, sinceMs) => filesSince(agentShell(node), volume, sinceMs),
+    deleteOnNode: async (id, volume, wasUsed) => {
+      const node = queue.state.node.get(id);
+      if (node === undefined) return false;
+      return await deleteVolume(agentShell(node), { volume, clusterId: clusterOf(queue.state).id, wasUsed });
+    },
   };
 }
 
-function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "restic" | "onRestoreEnded"> {
+function backupInputOf(
+  input: HostOperationsInput,
+): Omit<VolumeBackupControllerInput, "slots" | "restic" | "onRestoreEnded"> {
   const { defaultBackupPassword, decrypt, encryptSecret } = input;
   return {
     commandContext: commandContextFactory(input),

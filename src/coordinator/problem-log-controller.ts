@@ -32,8 +32,9 @@ export class ProblemLogController extends Controller {
     const events = problemEvents(this.#openProblems, problems());
     if (events.length === 0) return CHECK_INTERVAL_MS;
     try {
-      await this.context.queue.commit(() => ({ changes: [], events, result: undefined }));
-      this.#openProblems = applyProblemEvents(this.#openProblems, events);
+      const committed = await this.context.queue.commit(() => ({ changes: [], events, result: undefined }));
+      // Committed events have their stack. The end of a problem inherits it, and so is kept at least as long as its start.
+      this.#openProblems = applyProblemEvents(this.#openProblems, committed.events);
     } catch (error) {
       // A full disk is reported separately. The next check tries again.
       if (!(error instanceof DiskFullError)) throw error;

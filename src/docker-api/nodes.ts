@@ -44,6 +44,11 @@ export const NODE_HANDLERS: Handlers = {
   "DELETE /nodes/{ref}": async (request) => {
     const node = await findNode(request);
     const isDown = toSwarmNode(node).Status.State === "down";
+    const { caller } = await request.client("GET /v1/version");
+    if (caller !== undefined && caller.role !== "admin")
+      throw new DavitError("forbidden", `permission denied: the token '${caller.name}' may not remove nodes`, {
+        hint: "ask an admin",
+      });
     // Scripts rely on this refusal of Swarm. davit's own command would uninstall a node that works.
     if (!isDown && !isSet(request.query, "force"))
       throw new DavitError("conflict", `node ${node.name} is not down and can't be removed`, {

@@ -3,6 +3,7 @@
 
 import { deepEqual } from "../core/model/canonical.ts";
 import { isClusterImage, splitDigest, withTag } from "../core/model/image.ts";
+import { isIpv4, isIpv6 } from "../core/model/ip-address.ts";
 import type { ConfigMount, Mount, SecretMount } from "../core/model/mounts.ts";
 import {
   type Constraint,
@@ -29,6 +30,7 @@ import {
   unlessEmpty,
   withStackLabel,
 } from "./conventions.ts";
+import { withNumbersInRange } from "./number-ranges.ts";
 import type * as Swarm from "./swarm-types.ts";
 
 /**
@@ -50,7 +52,7 @@ export function toSwarmSpec(spec: ServiceSpec, context: TranslationContext): Swa
     Name: name,
     Labels: withStackLabel({ ...labels, ...imageLabel }, stack),
     TaskTemplate: toSwarmTask(spec, context),
-    Mode: toMode(spec.mode),
+    Mode: withNumbersInRange(toMode(spec.mode)),
     UpdateConfig: toUpdateConfig(spec.update),
     RollbackConfig: toUpdateConfig(spec.rollback),
     EndpointSpec: {
@@ -71,7 +73,7 @@ export function toSwarmTask(spec: ServiceSpec, context: TranslationContext): Swa
     return defined({ OS, Architecture });
   });
   const { logging } = container;
-  return {
+  return withNumbersInRange({
     ContainerSpec: toContainer(spec, context),
     Resources: {
       Limits: defined({
@@ -103,7 +105,7 @@ export function toSwarmTask(spec: ServiceSpec, context: TranslationContext): Swa
     }),
     ForceUpdate: 0,
     Runtime: "container",
-  };
+  });
 }
 
 function spellConstraint(constraint: Constraint, { labels }: ServiceSpec): string {
@@ -116,6 +118,8 @@ function toContainer(spec: ServiceSpec, context: TranslationContext): Swarm.Swar
   const { image, runtime, mounts } = container;
   const secrets = mounts.flatMap((mount) => (mount.kind === "secret" ? toSecret(mount, context) : []));
   const configs = mounts.flatMap((mount) => (mount.kind === "config" ? toConfig(mount, spec.name, context) : []));
+  // Newer clients cannot decode a name server that is no address.
+  const Nameservers = runtime.dns?.filter((server) => isIpv4(server) || isIpv6(server));
   return defined({
     Image: isClusterImage(image) || splitDigest(image).digest !== undefined ? image : withTag(image),
     Labels: unlessEmpty(withStackLabel(container.labels, spec.stack)),
@@ -136,7 +140,7 @@ function toContainer(spec: ServiceSpec, context: TranslationContext): Swarm.Swar
     StopGracePeriod: nanoseconds(container.stopGraceMs),
     Healthcheck: toHealthcheck(spec, context),
     Hosts: runtime.extraHosts?.map((host) => host.replace(/^([^:]*):(.*)$/, "$2 $1")),
-    DNSConfig: defined({ Nameservers: runtime.dns, Search: runtime.dnsSearch, Options: runtime.dnsOptions }),
+    DNSConfig: defined({ Nameservers, Search: runtime.dnsSearch, Options: runtime.dnsOptions }),
     Secrets: unlessEmpty(secrets),
     Configs: unlessEmpty(configs),
     Isolation: "default",
@@ -252,14 +256,14 @@ function toMode(mode: ServiceMode): Swarm.SwarmMode {
 }
 
 function toUpdateConfig(policy: UpdatePolicy): Swarm.SwarmUpdateConfig {
-  return {
+  return withNumbersInRange({
     Parallelism: policy.parallelism,
     ...defined({ Delay: nanoseconds(policy.delayMs) || undefined }),
     FailureAction: policy.failureAction,
     Monitor: nanoseconds(policy.monitorMs),
     MaxFailureRatio: policy.maxFailureRatio,
     Order: policy.order,
-  };
+  });
 }
 
 /**

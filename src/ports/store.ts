@@ -52,7 +52,7 @@ export interface Store {
    */
   commit(commit: Commit): Promise<CommitResult>;
   putSetting(epoch: number, name: string, value: string): Promise<void>;
-  /** Returns the events after `sinceSeq`, oldest first. `oldestSeq` shows whether some have already been deleted. */
+  /** Returns the events after `sinceSeq`, oldest first. From `oldestSeq` on none is deleted; earlier ones may be. */
   events(
     sinceSeq: number,
     limit: number,

@@ -114,18 +114,30 @@ test("a container does not inherit image labels that have the prefix `davit.`", 
   expect((await docker.listContainers("davit.task"))[0]?.labels).toEqual({ "davit.task": "t", maintainer: "me" });
 });
 
-test("an image with too many VOLUME paths is refused before any volume is created", async () => {
-  const Volumes = Object.fromEntries(Array.from({ length: MAX_IMAGE_VOLUMES + 1 }, (_, at) => [`/v${at}`, {}]));
+const TOO_MANY_PATHS = Object.fromEntries(Array.from({ length: MAX_IMAGE_VOLUMES + 1 }, (_, at) => [`/v${at}`, {}]));
+
+test("a confined stack's image with too many VOLUME paths is refused before any volume is created", async () => {
   const methods = new Set<string>();
   engine = await startSocketEngine(
-    ({ method }) => (methods.add(method), Response.json({ Id: "i1", Config: { Volumes } })),
+    ({ method }) => (methods.add(method), Response.json({ Id: "i1", Config: { Volumes: TOO_MANY_PATHS } })),
   );
-  const request = { name: "web.1", labels: {}, task: taskAssignmentOf(1), network: "davit0" };
+  const request = { name: "web.1", labels: {}, task: taskAssignmentOf(1, { isConfined: true }), network: "davit0" };
   await expect(new DockerEngine(engine.socketPath).createContainer(request, {})).rejects.toMatchObject({
     kind: "invalid",
     message: expect.stringContaining("declares 65 paths with VOLUME") as unknown,
   });
   expect([...methods]).toEqual(["GET"]);
+});
+
+test("the images of other stacks may have any number of VOLUME paths", async () => {
+  let volumeCount = 0;
+  engine = await startSocketEngine(({ method, url }) => {
+    if (method === "POST" && url.includes("/volumes/create")) volumeCount++;
+    return Response.json({ Id: "i1", Config: { Volumes: TOO_MANY_PATHS } });
+  });
+  const request = { name: "web.1", labels: {}, task: taskAssignmentOf(1), network: "davit0" };
+  await new DockerEngine(engine.socketPath).createContainer(request, {});
+  expect(volumeCount).toBe(MAX_IMAGE_VOLUMES + 1);
 });
 
 test.each(["running", "paused"])(
@@ -139,3 +151,12 @@ test.each(["running", "paused"])(
     expect(await new DockerVolumes(engine.socketPath).containersUsing("data")).toMatchObject([{ id: "db", state }]);
   },
 );
+
+test("a paused container counts as paused while Docker does not answer about it", async () => {
+  engine = await startSocketEngine((request) =>
+    new URL(request.url).pathname.endsWith("/containers/json")
+      ? Response.json([{ Id: "db", State: "paused" }])
+      : new Response(new ReadableStream({ start: (controller) => controller.enqueue(new TextEncoder().encode("{")) })),
+  );
+  expect(await new DockerVolumes(engine.socketPath).containersUsing("data")).toMatchObject([{ state: "paused" }]);
+});

@@ -72,6 +72,25 @@ describe("task start", () => {
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 1 });
   });
 
+  test.each([
+    ["runs", {}],
+    ["waits for its start", { onlyPrepare: true }],
+  ] as const)(
+    "a container that %s is replaced when a restored coordinator gives its task another address, and frees the old one",
+    async (_state, before) => {
+      const world = await new AgentWorld().start();
+      const first = taskAssignmentOf(1);
+      const moved = { ...first, address: "10.210.1.99", restart: { ...first.restart, condition: "none" } } as const;
+      await world.assign({ ...first, ...before });
+      await world.assign(moved, { ...taskAssignmentOf(2), address: first.address });
+      await world.clock.advance(5_000);
+      expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
+      expect(world.status(2)).toMatchObject({ state: "running", attempt: 1 });
+      const addresses = world.engine.running.map(({ labels }) => [labels["davit.task"], labels["davit.address"]]);
+      expect(Object.fromEntries(addresses)).toEqual({ [taskId(1)]: moved.address, [taskId(2)]: first.address });
+    },
+  );
+
   test("the agent touches no container before it receives its first assignments", async () => {
     const world = new AgentWorld();
     world.engine.addContainer({
@@ -150,11 +169,11 @@ describe("images", () => {
     };
     expect(await reasonAfter(0, { receivedBytes: 1_024 })).toBe("");
     expect(await reasonAfter(PROGRESS_INTERVAL_MS, { receivedBytes: 2_048 })).toBe(
-      "downloading the image: 2 KiB so far",
+      "downloading the image: 2.0 KiB so far",
     );
-    expect(await reasonAfter(1, { receivedBytes: 3_072 })).toBe("downloading the image: 2 KiB so far");
+    expect(await reasonAfter(1, { receivedBytes: 3_072 })).toBe("downloading the image: 2.0 KiB so far");
     expect(await reasonAfter(PROGRESS_INTERVAL_MS, { receivedBytes: 4_096, totalBytes: 8_192 })).toBe(
-      "downloading the image: 4 KiB of 8 KiB",
+      "downloading the image: 4.0 KiB of 8.0 KiB",
     );
     pull.resolve();
     await world.clock.advance(0);

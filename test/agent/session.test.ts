@@ -36,7 +36,7 @@ async function connected(chain = CHAIN): Promise<{
   return { world, side, link, session };
 }
 
-test("an edge node's answer is overdue 20 s after an update that it has not confirmed, until its next frame", async () => {
+test("an edge node's answer is overdue 20 s after an update that it has not confirmed, and its other frames only postpone that", async () => {
   const world = await agentWith(keys).start();
   const side = new CoordinatorSide(keys, CHAIN, world.clock);
   side.edge = { site: "shop", meshKey: "key" };
@@ -54,7 +54,8 @@ test("an edge node's answer is overdue 20 s after an update that it has not conf
   side.revision = 2;
   session.sendAssignments();
   expect([await isOverdueAfter(20_000), await isOverdueAfter(1_000)]).toEqual([false, true]);
-  expect(await isOverdueAfter(60_000)).toBe(false);
+  // The heartbeat at 100 s arrives, because only the direction to the node is cut.
+  expect([await isOverdueAfter(60_000), await isOverdueAfter(10_000)]).toEqual([false, true]);
 });
 
 test("assignments whose sending was postponed go out before the next renewal of the lease, which names their version", async () => {

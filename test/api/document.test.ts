@@ -161,6 +161,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["POST", "/v1/volumes/shop_data/backup/verify"],
     ["POST", "/v1/volumes/shop_data/backup", {}],
     ["POST", "/v1/volumes/shop_data/restore", {}],
+    ["DELETE", "/v1/volumes/shop_data/restore"],
     ["GET", "/v1/volumes/shop_data/data"],
     ["POST", "/v1/volumes/shop_data/move", { node: "n1" }],
     ["PUT", "/v1/volumes/shop_data/data?allowEmpty=1", new Uint8Array(1_024)],
@@ -306,7 +307,7 @@ describe("the published OpenAPI document", () => {
     backend.hostsJoining = [{ address, name: "n9", startedAtMs: 0, steps }];
     backend.joinSteps = [{ step: "look", state: "done", message: "looked", elapsedMs: 1 }];
     const checker = new Checker((await client.openapi()) as unknown as Document);
-    const { volume, volumeBackup, volumeReplica } = backend.model.state;
+    const { volume, volumeReplica } = backend.model.state;
     for (const { id } of volume.values())
       volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n3"), snapshotAtMs: 1_000 });
     const seen = new Set<string>();
@@ -321,9 +322,6 @@ describe("the published OpenAPI document", () => {
       const faults = await checker.violations(method, path, response);
       expect({ method, path, isDone, faults }).toEqual({ method, path, isDone: "done", faults: [] });
       seen.add(checker.operationOf(method, path).operation.operationId);
-      // no controller carries out the restore here, and the later import is refused while it is pending
-      if (path.endsWith("/restore"))
-        for (const { run: _run, ...record } of volumeBackup.values()) volumeBackup.set(record.id, record);
     }
     const all = checker.operationIds;
     // OpenAPI cannot describe WebSockets. A watch never ends, so watch.test.ts checks its events.

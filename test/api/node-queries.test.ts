@@ -2,11 +2,11 @@
 
 import { expect, test } from "vitest";
 import type { Actor } from "../../src/api/context.ts";
-import { NodeStreamLimits } from "../../src/api/limits.ts";
+import { NodeStreamLimits, RequestLimits } from "../../src/api/limits.ts";
 import { NodeQueries } from "../../src/api/node-queries.ts";
-import { scopesOfRole } from "../../src/auth/roles.ts";
+import { scopesOfRole, scopesOfToken } from "../../src/auth/roles.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import type { Role } from "../../src/core/model/records.ts";
+import type { Role, UserToken } from "../../src/core/model/records.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";
@@ -40,6 +40,28 @@ test("viewers together can open only 40 streams to a node, so deployers can stil
   for (let stream = 0; stream < 40; stream++) limits.acquire(actorOf(`viewer ${stream % 2}`), node);
   expect(() => limits.acquire(actorOf("viewer 3"), node)).toThrow("viewers on n1 already has 40 open");
   for (let stream = 0; stream < 16; stream++) limits.acquire(actorOf("ci", "deployer"), node);
+});
+
+function confinedActor(stack: string, role: Role): Actor {
+  return { ...actorOf(`${stack} ${role}`), scopes: scopesOfToken({ role, stack, confined: true } as UserToken) };
+}
+
+test("the confined tokens of one stack together leave streams for the viewers and deployers of other stacks", () => {
+  const limits = new NodeStreamLimits();
+  const open = (stack: string, role: Role) => limits.acquire(confinedActor(stack, role), { id: "n1", name: "n1" });
+  for (let stream = 0; stream < 30; stream++) open("shop", "viewer");
+  expect(() => open("shop", "viewer")).toThrow("the stack shop on n1 already has 30 open");
+  for (let stream = 0; stream < 10; stream++) open("shop", "deployer");
+  expect(() => open("shop", "deployer")).toThrow("the stack shop on n1 already has 40 open");
+  open("blog", "viewer");
+  open("blog", "deployer");
+});
+
+test("the confined tokens of one stack share the limit on requests at once", () => {
+  const limits = new RequestLimits();
+  for (let request = 0; request < 128; request++) limits.acquireForToken(confinedActor("shop", "viewer"));
+  expect(() => limits.acquireForToken(confinedActor("shop", "deployer"))).toThrow("128 requests of the stack shop");
+  limits.acquireForToken(confinedActor("blog", "deployer"));
 });
 
 test("a viewer can list a volume's backups, but cannot cause restic to be installed or the backup password to be sent to another node", async () => {

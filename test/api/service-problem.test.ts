@@ -32,6 +32,17 @@ test("a service reports no problem at any point of a successful start and update
   model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
 });
 
+test("a service whose task waits on its node for a volume on hold has a problem", () => {
+  const model = deployed({ volume: "data" });
+  model.planUntilIdle();
+  const { id } = model.live("web")[0] ?? expect.fail("no task");
+  model.status(id, { state: "ready", reason: "waits because volume data is on hold" });
+  expect(problemIn(model)).toBeUndefined();
+  for (const pin of model.state.volumePin.values())
+    model.state.volumePin.set(pin.id, { ...pin, conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } });
+  expect(problemIn(model)).toMatchObject({ taskId: id, hint: expect.stringContaining("davit volume use data") });
+});
+
 test.each([
   [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image", "image"],
   [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container", "container_start"],

@@ -8,6 +8,7 @@ import type { DavitClient } from "../../src/client/types.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { PortSpec, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../fakes/stacks.ts";
+import { confinedTo, grant } from "./confined/set-up.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 
 const MIB = 1024 * 1024;
@@ -165,7 +166,38 @@ test("when a token covers a pattern of stack names, the limits apply to all matc
   expect((await ci("GET /v1/limits")).limits[0]).toMatchObject({ used: 2_000, usedBy: "pr*" });
   await client("PATCH /v1/limits", { stack: "pr*", body: { tasks: 3_000 } });
   await deploy(ci, preview("pr3"));
+  await client("PATCH /v1/limits", { stack: "pr*", body: { tasks: 500 } });
+  expect((await refusal(deploy(ci, preview("pr4")))).hint).toContain("davit limits --stack 'pr*' --tasks");
 });
+
+test.each(["shop", "sh*"])(
+  "a confined token for %s has 200 routes, keeps more that are stored, and an admin can raise that",
+  async (pattern) => {
+    const serving = await serve();
+    const withRoutes = (perService: number): StackSpec =>
+      stackOf(
+        "shop",
+        ["a", "b", "c"].map((name) => ({
+          ...serviceOf("shop", name, { replicas: 1 }),
+          ingress: Array.from({ length: perService }, (_, at) => ({
+            host: "shop.test",
+            path: `/${name}${at}`,
+            port: 80,
+            tls: "off" as const,
+          })),
+        })),
+      );
+    await confinedTo(serving, pattern, "viewer");
+    await deploy(serving.client, withRoutes(70));
+    const { ci } = await confinedTo(serving, pattern);
+    await grant(serving, "shop", "host=shop.test");
+    for (const count of [70, 69]) await deploy(ci, withRoutes(count));
+    expect((await refusal(deploy(ci, withRoutes(70)))).message).toMatch(/210 ingress routes.* the limit is 200$/);
+    expect((await ci("GET /v1/limits")).limits).toContainEqual(expect.objectContaining({ name: "routes", limit: 200 }));
+    await serving.client("PATCH /v1/limits", { stack: pattern, body: { routes: 210 } });
+    await deploy(ci, withRoutes(70));
+  },
+);
 
 describe("changing limits", () => {
   test("a limit for one stack overrides a limit for a name pattern, which overrides the limit for all stacks", async () => {

@@ -100,10 +100,11 @@ test("`registry login` warns about confined stacks that now need a grant to use 
 
 test("to deploy a function, a confined token must cover the function's stack, and the stack needs a grant for the host name", async () => {
   const { admin, confinedTo } = await setUp();
-  const { ci: other } = await confinedTo("hello");
-  expect((await other("function deploy hello.ts --host hello.test")).stderr).toContain(
-    "is for the stack hello, but this is fn-hello",
-  );
+  const { ci: other } = await confinedTo("probe");
+  expect(await other("function deploy hello.ts --name probe --host hello.test")).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/the token 'ci' is for the stack probe, but this is fn-probe[^]*x-davit.function/),
+  });
   await admin("token revoke ci");
   const { ci } = await confinedTo("fn-*");
   await admin("grant add fn-* host=*.test");
@@ -136,7 +137,7 @@ test("one service can be deployed alone if the backup of its volume has a secret
 
 test("a confined token creates a secret of its own stack with --stack, and of no other stack", async () => {
   const { ci } = await (await setUp()).confinedTo("shop");
-  expect((await ci("secret create shop_token key.txt")).stderr).toContain("davit secret create --stack");
+  expect((await ci("secret create shop_token key.txt")).stderr).toContain("add --stack shop");
   expect(await ci("secret create --stack shop shop_token key.txt")).toMatchObject({ code: 0 });
   expect((await ci("secret ls")).stdout).toMatch(/shop_token +shop/);
   expect((await ci("secret create --stack shop shop_token key.txt")).stderr).toMatch(
@@ -165,4 +166,37 @@ test("when a viewer may not stop a service, the error does not advise --detach",
   await admin("deploy");
   const { ci } = await confinedTo("shop", "viewer");
   expect((await ci("stop web")).stderr).toMatch(/^davit: permission denied/);
+});
+
+test("the hints about secrets do not treat a token's pattern as a stack", async () => {
+  const { ci } = await (await setUp()).confinedTo("pr*");
+  expect((await ci("secret create a key.txt")).stderr).toMatch(/one stack, such as pr1,.* starts with pr1_/);
+  const { code, stderr } = await ci("secret create --stack pr* pr_a key.txt");
+  expect(code).toBe(2);
+  expect(stderr).not.toContain("grant");
+});
+
+test("`grant rm` names a wider grant that allows the same", async () => {
+  const { admin } = await setUp();
+  await admin("grant add pr* port=9000-9005");
+  await admin("grant add pr2 port=9001");
+  for (const stack of ["pr1", "pr2", "pr*"])
+    expect((await admin(`grant rm ${stack} port=9001`)).stderr).toContain("through the grant port=9000-9005 of pr*");
+});
+
+test("`grant add` warns of another stack's objects, the password of the backups, and a token's name", async () => {
+  const { admin, confinedTo } = await setUp();
+  await admin("deploy --detach");
+  await admin("function deploy hello.ts --host hello.test --detach");
+  await confinedTo("blog");
+  for (const grant of ["host=hello.test", "port=8080", "secret=shop_*", "volume=shop_data", "network=shop_default"])
+    expect((await admin(`grant add blog ${grant}`)).stderr).toContain(`${grant} gives blog something of another stack`);
+  expect((await admin("grant add blog secret=volume_backup_password")).stderr).toContain("all stacks' volume backups");
+  expect((await admin("grant add ci port=81")).stderr).toContain("the token 'ci' is for the stack blog");
+  expect((await admin("grant add shop port=8080 host=*.test")).stderr).toBe("");
+});
+
+test("`davit relay` says that an ordinary SSH key lacks the forced command", async () => {
+  const { admin } = await setUp();
+  expect((await admin("relay")).stderr).toContain('this SSH key lacks command="davit relay"');
 });

@@ -111,6 +111,19 @@ test("a token limited to one stack can push and remove only that stack's images,
   expect(await deployed("shop", "app:1")).toMatch(new RegExp(`^(?!${shared.reference})davit`));
 });
 
+test("when several stacks have pushed the same image, each copy is listed with and kept for the services that need it", async () => {
+  const { push, run, deployed, client } = await user();
+  const usersByStack = async () =>
+    Object.fromEntries((await client("GET /v1/images")).map(({ stack = "", services }) => [stack, services]));
+  for (const stack of ["shop", "blog", "idle"]) await push(version("a"), "--stack", stack);
+  await deployed("shop", "app:1");
+  const reference = (await deployed("blog", "app:1")) ?? "";
+  expect(await usersByStack()).toEqual({ shop: ["shop_web"], blog: ["blog_web"], idle: [] });
+  await run(["image", "rm", "app:1", "--stack", "idle"]);
+  await deployed("guest", reference);
+  expect(await usersByStack()).toEqual({ shop: ["guest_web", "shop_web"], blog: ["blog_web", "guest_web"] });
+});
+
 test("removing an image that a service version still needs drops only the image's name, and unused images are deleted after their retention period", async () => {
   const { push, run, deployed, backend, client } = await user();
   const used = await push(version("a"), "--name", "team/app");
@@ -341,4 +354,13 @@ test("an image can be removed right after the stack that used it, even while the
   expect(backend.model.state.serviceVersion.size).toBe(1);
   expect((await run(["image", "rm", "app:1"])).stdout).toBe("app:1 removed\n");
   expect(await client("GET /v1/images")).toEqual([]);
+});
+
+test("a deployment with another stack's token is refused before anything is built", async () => {
+  const { run, cwd, clientOf } = await user();
+  writeFileSync(join(cwd, "compose.yaml"), "name: shopp\nservices: {web: {build: .}}");
+  const ci = await clientOf("deployer", "shop");
+  for (const argv of [["deploy"], ["deploy", "--build"]])
+    expect((await run(argv, ci)).stderr).toContain("is for the stack shop, but this is shopp");
+  expect((await run(["deploy", "--name", "shop"], ci)).stderr).toContain("has not been built yet");
 });

@@ -138,6 +138,7 @@ describe("davit run", () => {
     onTestFinished(() => rmSync(cwd, { recursive: true }));
     const services = {
       web: { image: "web:v2" },
+      db: { image: "docker.io/library/web:v1" },
       migrate: { image: "tool:v1", profiles: ["tools"], secrets: ["key"], volumes: ["cache:/cache"] },
     };
     const file = { services, secrets: { key: { environment: "TOKEN" } }, volumes: { cache: {} } };
@@ -158,6 +159,7 @@ describe("davit run", () => {
       image: "web:v2",
       stderr: expect.stringContaining("deployed with web:v1"),
     });
+    expect((await run("db")).stderr).not.toContain("deployed with");
     expect(await run("--deployed", "web")).toMatchObject({ image: "web:v1" });
     expect(await run("shop_web")).toMatchObject({ image: "web:v1" });
     expect(await run("migrate")).toMatchObject({ image: "tool:v1", mounts: { length: 2 } });
@@ -244,6 +246,10 @@ test("`davit cp` saves a file from a container under the given target name, and 
   expect(readFileSync(join(cwd, "copy.txt"), "utf8")).toBe("text");
   expect(backend.entries.at(-1)).toMatchObject({ action: "task.copy", message: "reads /app/log.txt" });
   expect(await cli({ cwd }).run("cp", "web:/a", "db:/b")).toBe(2);
+  backend.taskStreamOf = () => echoStream({ exitCode: 0, said: "" }, new Uint8Array(1_024).fill(120));
+  const damaged = cli({ cwd });
+  expect(await damaged.run("cp", "web:/app/log.txt", "other.txt")).toBe(1);
+  expect(damaged.stderr).toContain("cannot copy the files: tar");
 });
 
 test("port-forward passes a local connection on to the container until Ctrl-C", async () => {

@@ -7,7 +7,9 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { inspectCoordinator } from "../../src/cli/upgrade/coordinator-host.ts";
 import { planCoordinator, planNodes } from "../../src/cli/upgrade/plan.ts";
+import type { BackupSpec } from "../../src/contract/service-spec.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
+import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { serve } from "../api/serving.ts";
 import { CoordinatorMachine, hash, NEW_BINARY } from "./coordinator-machine.ts";
@@ -222,6 +224,22 @@ describe("davit upgrade --back", () => {
     expect(await run("--back", "--yes")).not.toBe(0);
     expect(cli.stderr).toContain("does not support edge nodes");
     expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
+  test("`upgrade --back` changes nothing while the previous version's `keep` would remove the last backup of lost data", async () => {
+    const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    const { state } = backend.model;
+    const id = asId<"volume">("v1");
+    const volume = { id, name: "data", driver: "local", driverOpts: {}, labels: {}, external: false };
+    const setBackup = (backup: BackupSpec) => state.volume.set(id, { ...volume, createdAtMs: 0, index: 1, backup });
+    setBackup({ repository: "/mnt", keep: { last: 1 } });
+    state.volumeBackup.set(id, { id, lastBackupBeforeDataLoss: { snapshot: "1a", bytes: 5 } });
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("volume data: its backups may have data that it lacks");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+    setBackup({ repository: "/mnt" });
+    expect(await run("--back", "--yes"), cli.stderr).toBe(0);
   });
 
   test("`upgrade --back` refuses a previous binary that does not run, before it changes an agent", async () => {

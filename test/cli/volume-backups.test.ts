@@ -1,7 +1,7 @@
 // Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
-import { recordBackup, recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
+import { recordBackup, recordRunFailure, recordWaitReason } from "../../src/core/commands/volumes/volume-backups.ts";
 import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -56,7 +56,7 @@ test("`volume backup` waits for the backup to end, and a failure appears in its 
   const failed = second.run("volume", "backup", "shop_data");
   const other = await waitForPendingRun(serving);
   await backend.mutate((state) => recordRunFailure(other, "no room on n1", true)(state));
-  expect(await failed).not.toBe(0);
+  expect(await failed).toBe(1);
   expect(second.stderr).toContain("backup of shop_data: no room on n1");
   const list = new Harness({ client });
   expect(await list.run("volume", "ls")).toBe(0);
@@ -117,10 +117,8 @@ test("`volume restore` fails if its run ends without a result", async () => {
 });
 
 test("when a restore with --delete-previous fails, davit does not claim that the data is unchanged", async () => {
-  const serving = await shop();
+  const serving = await shopWithRepository();
   const { backend, client } = serving;
-  for (const { id } of backend.model.state.volume.values())
-    backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas" });
   const cli = new Harness({ client });
   const restored = cli.run("volume", "restore", "shop_data", "--yes", "--delete-previous");
   const run = await waitForPendingRun(serving);
@@ -130,6 +128,48 @@ test("when a restore with --delete-previous fails, davit does not claim that the
   expect(cli.stderr).toContain("connection lost. If --delete-previous has already deleted the previous data");
   await cli.run("status");
   expect(cli.stdout).toContain("before you start the volume's services");
+});
+
+/** Returns a shop whose volume has a repository. */
+async function shopWithRepository(): Promise<Serving> {
+  const serving = await shop();
+  const { volume, volumeBackup } = serving.backend.model.state;
+  for (const { id } of volume.values())
+    volumeBackup.set(id, { id, repository: "/mnt/nas", ownedRepositories: ["/mnt/nas"] });
+  return serving;
+}
+
+test("`volume restore --delete-previous` may delete only the data that the node had at the last such command", async () => {
+  const serving = await shopWithRepository();
+  const { backend, client } = serving;
+  const cli = new Harness({ client });
+  for (const fingerprint of ["first", "second"]) {
+    backend.volumeFingerprint = async () => fingerprint;
+    expect(await cli.run("volume", "restore", "shop_data", "--yes", "--delete-previous", "--detach")).toBe(0);
+    expect([...backend.model.state.volumeBackup.values()][0]?.run?.deletableFingerprint).toBe(fingerprint);
+  }
+  const run = await waitForPendingRun(serving);
+  await backend.mutate(recordRunFailure(run, "connection lost", false));
+  await backend.mutate(recordRunFailure(run, "the volume has been used", true, "data_changed"));
+  await cli.run("status");
+  expect(cli.stdout).toMatch(/the volume has been used.*This restore has not changed the data/s);
+  expect(backend.model.state.volumeBackup.get(run.id)?.ownedRepositories).toEqual(["/mnt/nas"]);
+});
+
+test("`davit status` shows a waiting restore, and `volume restore --cancel` ends it", async () => {
+  const serving = await shopWithRepository();
+  const { backend, client } = serving;
+  const [waiting, cli] = [new Harness({ client }), new Harness({ client })];
+  const restored = waiting.run("volume", "restore", "shop_data", "--yes");
+  const { id, runId } = await waitForPendingRun(serving);
+  await backend.mutate(recordWaitReason(id, runId, "n2 does not answer"));
+  await cli.run("status");
+  expect(cli.stdout).toMatch(/unfinished restore.*n2 does not answer.*--cancel/s);
+  expect(await cli.run("volume", "restore", "shop_data", "--cancel"), cli.stderr).toBe(0);
+  expect(cli.stdout).toContain("is cancelled. It has not changed the data");
+  expect(await restored).not.toBe(0);
+  expect(await cli.run("volume", "restore", "shop_data", "--cancel")).not.toBe(0);
+  expect(cli.stderr).toContain("none is under way");
 });
 
 test("when a failed volume import has deleted the previous data, the now empty volume no longer owns its backup repository", async () => {
@@ -170,11 +210,16 @@ test("before a volume's first backup, `volume snapshots` says how to make one in
   const { volume, volumeBackup } = backend.model.state;
   for (const { id } of volume.values()) volumeBackup.set(id, { id, repository: "/mnt/nas" });
   backend.snapshotsOf = () => {
-    throw new DavitError("unavailable", "unable to open config file");
+    throw new DavitError("unavailable", "unable to open config file: file does not exist");
   };
   const cli = new Harness({ client });
   expect(await cli.run("volume", "snapshots", "shop_data")).toBe(3);
   expect(cli.stderr).toMatch(/has no backups of shop_data yet\n.*davit volume backup shop_data/);
+  backend.snapshotsOf = () => {
+    throw new DavitError("unavailable", "unable to open config file: The Access Key Id you provided does not exist");
+  };
+  expect(await cli.run("volume", "snapshots", "shop_data")).not.toBe(3);
+  expect(cli.stderr).toContain("Access Key Id");
 });
 
 test("when one volume's backup repository cannot be read, `volume snapshots` names that volume and still lists the backups of the others", async () => {
@@ -288,3 +333,37 @@ test("if a constraint keeps the volume's service off the target node, `volume re
   expect(await messagesFor("n3")).toMatch(/warning: shop_store cannot run on n3, .* node.hostname != n3.*--yes/s);
   expect(await messagesFor("n2")).not.toContain("warning");
 });
+
+test.each([
+  ["only a global service", false, 1],
+  ["a replicated service too", true, 0],
+])("the first deployment says whether scheduled backups can work for a volume of %s", async (_, isShared, count) => {
+  const { model } = (await serve()).backend;
+  const { services, ...stack } = shopWith({ repository: "/mnt", schedule: { cron: "0 3 * * *", timezone: "UTC" } });
+  const shipper = serviceOf("shop", "shipper", { mode: { kind: "global" }, volume: "shop_data" });
+  const command = deployStack({ ...stack, services: [shipper, ...(isShared ? services : [])] });
+  const { warnings } = command(model.state, commandContext(model.nowMs)).result;
+  expect(warnings.filter((warning) => warning.includes("cannot be backed up"))).toHaveLength(count);
+});
+
+test.each([[[]], [["--from", "/mnt/nas"]]])(
+  "`volume restore` %j names a newer incomplete backup before it asks",
+  async (flags) => {
+    const serving = await shop();
+    const { backend, client } = serving;
+    const request = { ref: "shop_data", body: { repository: "/mnt/nas" } };
+    await client("POST /v1/volumes/{ref}/backup", request);
+    await backend.mutate(recordBackup({ ...(await waitForPendingRun(serving)), ...MADE, description: "" }));
+    await client("POST /v1/volumes/{ref}/backup", request);
+    await backend.mutate(recordRunFailure(await waitForPendingRun(serving), "the after command failed", true));
+    const warningsWith = async (incompleteId: string): Promise<string> => {
+      backend.snapshotsOf = () =>
+        ["aa", "bb"].map((id, atMs) => ({ id, atMs, ...(id === incompleteId && { isIncomplete: true }) }));
+      const cli = new Harness({ client });
+      await cli.run("volume", "restore", "shop_data", ...flags);
+      return cli.stderr;
+    };
+    expect(await warningsWith("bb")).toMatch(/skips the newer backup bb .* --snapshot bb/);
+    expect(await warningsWith("aa")).not.toContain("skips");
+  },
+);

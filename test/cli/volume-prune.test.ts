@@ -1,11 +1,14 @@
 // Tests which old data `davit volume prune` deletes by itself, and which data the user must name.
 
 import { expect, test } from "vitest";
-import { completeTransfer, importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { completeTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
+import { keepData, recordDataDeleted } from "../../src/core/commands/volumes/volume-deletions.ts";
+import { importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 /** The volume was created on n1 and has moved to n2. */
@@ -117,4 +120,85 @@ test("`volume prune --all` keeps a volume that davit has found on a host, until 
   expect(await prune("--all")).not.toContain("shop_data on n2");
   expect(cli.stderr).toContain("keeping shop_data: davit has found it on a host, or the coordinator was restored");
   expect(await prune("--all", "--force")).toContain("shop_data on n2");
+});
+
+test("`volume prune --all` keeps a volume that a service has left in a rollback, unless it is named", async () => {
+  const { backend, client, cli, prune } = await serveMovedVolume();
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_renamed" })]));
+  backend.run(60_000);
+  expect((await prune("--all")).join()).not.toContain("shop_data on n2");
+  expect(await cli.run("service", "rollback", "shop_store", "--detach"), cli.stderr).toBe(0);
+  backend.run(60_000);
+  const volumeNames = async (): Promise<readonly string[]> => (await client("GET /v1/volumes")).map(({ name }) => name);
+  await prune("--all");
+  expect(await volumeNames()).toEqual(["shop_data", "shop_renamed"]);
+  expect(cli.stderr).toContain("keeping shop_renamed: shop_store used it until a deployment or a rollback");
+  await prune("--all", "shop_renamed");
+  expect(await volumeNames()).toEqual(["shop_data"]);
+});
+
+test("`rollout abort` warns if the service returns to another volume", async () => {
+  const { backend, client, cli } = await serveMovedVolume();
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_renamed" })]));
+  backend.run(100);
+  expect(await cli.run("rollout", "abort", "shop_store", "--detach"), cli.stderr).toBe(0);
+  expect(cli.stderr).toContain("What it has written since stays in shop_renamed");
+});
+
+test("`volume prune` fails if its deletion is cancelled, and succeeds when it is repeated", async () => {
+  const { backend, cli } = await serveMovedVolume();
+  const pruneUntil = async (end: ReturnType<typeof recordDataDeleted>): Promise<unknown> => {
+    const exitCode = cli.run("volume", "prune", "--yes");
+    await expect.poll(() => backend.model.state.volumeDeletion.size, { interval: 1, timeout: 10_000 }).toBe(1);
+    await backend.mutate(end);
+    return await exitCode;
+  };
+  expect(await pruneUntil(keepData("shop_data", asId("n1"), "container look uses it"))).not.toBe(0);
+  expect(cli.stderr).toContain("shop_data on n1 is not deleted, because container look uses it");
+  expect(await pruneUntil(recordDataDeleted("shop_data", asId("n1"), true))).toBe(0);
+});
+
+test("`volume prune` deletes the old copy of a move even if it keeps another old copy of that volume", async () => {
+  const { backend, client, cli, id, move, prune } = await serveMovedVolume();
+  await client("POST /v1/volumes/{ref}/use", { ref: id, body: { node: "n1" } });
+  backend.run(60_000);
+  await move("n3");
+  expect(await prune()).toEqual(["shop_data on n1"]);
+  expect(cli.stderr).toContain("the copy on n2 may have writes");
+});
+
+test("`node rm --volumes` names the data that `volume rm --keep-data` has left, and needs a confirmation", async () => {
+  const { backend, client, cli } = await serveMovedVolume();
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(60_000);
+  expect(await cli.run("volume", "rm", "shop_data", "--keep-data"), cli.stderr).toBe(0);
+  expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
+  expect(cli.stderr).toContain("it may have the only data of shop_data");
+  const terminal = new Harness({ client, answers: ["n"] });
+  await terminal.run("node", "rm", "n2", "--volumes");
+  expect(terminal.stderr).toContain("the kept data of removed volume shop_data");
+});
+
+test("`volume prune --force` finds replaced data by the name of its removed volume", async () => {
+  const { backend, cli, importData, prune } = await serveMovedVolume();
+  await importData("shop_data.replaced-1");
+  expect(await cli.run("stack", "rm", "shop", "--yes", "--detach"), cli.stderr).toBe(0);
+  backend.run(60_000);
+  expect(await cli.run("volume", "rm", "shop_data", "--detach"), cli.stderr).toBe(0);
+  expect(await prune("shop_data", "--force")).toContain("shop_data.replaced-1 on n2");
+});
+
+test("`volume prune --all` keeps an unused volume of a stack whose lost changes were dismissed", async () => {
+  const { backend, client, prune } = await serveMovedVolume();
+  for (const name of ["blog", "wiki"])
+    await deploy(client, { ...stackOf(name, [serviceOf(name, "web")]), volumes: [volumeOf(name, `${name}_next`)] });
+  const cluster = clusterOf(backend.model.state);
+  const missing = [
+    { kind: "service", name: "blog_db", stack: "blog", description: "", heldVolumes: ["blog_data"] },
+  ] as const;
+  const restore = { missing, uncheckedServices: [], uncheckedNodes: [] };
+  backend.model.state.cluster.set(cluster.id, { ...cluster, restore });
+  expect((await client("DELETE /v1/restore-warnings")).unresolved.join()).toContain("can now start on blog_data");
+  await prune("--all");
+  expect((await client("GET /v1/volumes")).map(({ name }) => name)).toEqual(["blog_next", "shop_data"]);
 });

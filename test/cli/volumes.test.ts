@@ -10,7 +10,7 @@ import {
   completeTransfer,
   cancelTransfer,
   recordTransferFailure,
-} from "../../src/core/commands/volumes/volume-transfers.ts";
+} from "../../src/core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
@@ -507,6 +507,23 @@ test("`volume import --delete-previous` uploads only a complete archive file, ne
   expect(await errorOf(archive.subarray(0, 2_000), true)).toContain("cut off");
   expect(await errorOf(gzipSync(archive), true)).toContain("does not fit");
   expect(uploads).toEqual([{ neededBytes: 3 * 4_096 }]);
+});
+
+test("after an upload fails or its import is refused, the node is checked for partial data that it could not delete at once", async () => {
+  const { backend, client } = await serveShop();
+  const archive = tarOf("head -c 5000 /dev/zero > a");
+  async function* upload(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+    yield bytes;
+  }
+  await expect(client.importVolume("shop_data", {}, upload(archive.subarray(0, 2_000)))).rejects.toThrow("cut off");
+  expect(backend.stagingChecks).toEqual(["n1"]);
+  await backend.discardStagedImport(
+    asId("n1"),
+    [...backend.model.state.volume.values()][0] ?? expect.fail("no volume"),
+  );
+  expect(backend.stagingChecks).toEqual(["n1", "n1"]);
+  await client.importVolume("shop_data", {}, upload(archive));
+  expect(backend.stagingChecks).toHaveLength(2);
 });
 
 test("when the node refuses a large upload midway, `volume import` always shows the node's reason", async () => {

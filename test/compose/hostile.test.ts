@@ -161,6 +161,20 @@ describe("hostile Compose projects with several files", () => {
     expect(problems(loaded).join("\n")).toContain(said);
   });
 
+  test("includes can be nested 20 levels deep, however many files are merged at the top", () => {
+    const top = [...Array.from({ length: 25 }, () => "services: {a: {image: a}}"), "include: [1.yaml]"];
+    const problemsAt = (depth: number) => {
+      const chain = Array.from(
+        { length: depth - 1 },
+        (_, at) => [`${at + 1}.yaml`, `include: [${at + 2}.yaml]`] as const,
+      );
+      return load(top, { files: { ...Object.fromEntries(chain), [`${depth}.yaml`]: "services: {b: {image: b}}" } })
+        .problems;
+    };
+    expect(problemsAt(20)).toEqual([]);
+    expect(problemsAt(21)).toMatchObject([{ message: "includes are nested more than 20 levels deep" }]);
+  });
+
   test("a tree of over a thousand included Compose files is rejected in bounded time", () => {
     const files: Record<string, string> = {};
     for (let at = 1; at < 1_100; at++)

@@ -33,7 +33,7 @@ test("each problem has one event for its start and one for its end, also across 
     commit: async (commit: Commit) => {
       if (isDiskFull) throw new DiskFullError("the disk is full");
       events.push(...commit.events.map((event) => ({ ...event, revision: 1, seq: 1, atMs: 0 })));
-      return { revision: 1, events: [] };
+      return { revision: 1, events: events.slice(-commit.events.length) };
     },
   } as unknown as Store;
   const queue = new CommitQueue({

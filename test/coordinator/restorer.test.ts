@@ -151,9 +151,13 @@ describe("davit restore", () => {
   test("a coordinator restore lists the pushed images that exist only on a node, and saves the list for `davit status`", async () => {
     const reference = `davit.invalid/app:1-${"b".repeat(32)}`;
     const world = await nodeAfter(chainTo(2), async () => [reference]);
+    const push = { reference, name: "app:1", stack: "shop", pushedAtMs: 1 };
+    await world.core.imagePushes.record([push, { ...push, reference: "removed" }]);
+    await world.core.imagePushes.record([], [reference]);
+    expect(await world.core.imagePushes.list()).toEqual([push]);
     const dataDir = folder();
     const prepared = await restorerFor(world).prepare({ dataDir, backup: await backupOf(chainTo(2)), force: false });
-    expect(prepared.preview.notes.join()).toContain("davit image push app:1");
+    expect(prepared.preview.notes.join()).toContain("davit image push app:1 --stack shop");
     await prepared.finish();
     const { store } = await openStore({ dataDir, clock: CLOCK });
     const { state } = await store.load();

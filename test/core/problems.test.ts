@@ -207,7 +207,9 @@ test("a failed volume restore is reported as a problem until the next backup, wi
 });
 
 test("when a volume's backup repository no longer exists, the reported problem says how to create a new repository", () => {
-  const failures = [{ kind: "backup", at: day(0), message: "Fatal: unable to open config file" }] as const;
+  const failures = [
+    { kind: "backup", at: day(0), message: "Fatal: unable to open config file: file does not exist" },
+  ] as const;
   expect(problemsIn({ volumes: [{ ...VOLUME, backup: { failures } }] })[0]?.remedy).toContain("name another path");
 });
 

@@ -127,6 +127,13 @@ describe("nodes", () => {
     const { docker } = await serveDocker();
     expect(await docker.refusal("DELETE /nodes/n1")).toContain("409 node n1 is not down and can't be removed");
   });
+
+  test("a token that may not remove nodes or take a config's name is told that, with what to do", async () => {
+    const docker = new DockerClient((await confinedTo(await serveDocker(), "ci")).ci);
+    expect(await docker.refusal("DELETE /nodes/n1")).toMatch(/^403 permission denied.*\nhint: ask an admin/);
+    const config = { Name: "shop_x", Data: btoa("x"), Labels: { "com.docker.stack.namespace": "ci" } };
+    expect(await docker.refusal("POST /configs/create", config)).toMatch(/^403 permission denied.*\nhint: .*ci_NAME/);
+  });
 });
 
 describe("streams", () => {

@@ -6,6 +6,7 @@ import { PULL_DIGEST } from "../../src/docker-api/conventions.ts";
 import type { SwarmService, SwarmServiceSpec, SwarmTask } from "../../src/docker-api/swarm-types.ts";
 import { stack } from "../api/confined/set-up.ts";
 import { deploy } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { deployStack, DockerClient, plainService, serveDocker, withContainer } from "./serving.ts";
 
 const replicas = (Replicas: number) => (spec: SwarmServiceSpec) => ({ ...spec, Mode: { Replicated: { Replicas } } });
@@ -349,4 +350,34 @@ describe("an update keeps what Swarm cannot express", () => {
     expect(template.health.probe).toEqual({ kind: "command", argv: ["true"] });
     expect([template.ports.map(({ target }) => target), reach, ingress?.length]).toEqual([[70], { drainMs: 5_000 }, 1]);
   });
+});
+
+test("values that Docker's clients cannot decode are not listed, and an update keeps them", async () => {
+  const { docker, client, backend } = await serveDocker();
+  const web = serviceOf("shop", "web", { replicas: 1 });
+  const { container, resources, restart } = web.template;
+  const template = {
+    ...web.template,
+    container: {
+      ...container,
+      mounts: [{ kind: "tmpfs" as const, target: "/tmp", mode: 2 ** 40 }],
+      runtime: { dns: ["10.0.0.1", "resolver"] },
+    },
+    resources: { ...resources, reservations: { ...resources.reservations, memoryBytes: 0.5 } },
+    restart: { ...restart, delayMs: 1e18 },
+  };
+  const update = { ...web.update, monitorMs: 1e18, maxFailureRatio: 0.25 };
+  await deploy(client, stackOf("shop", [{ ...web, template, update }]));
+  backend.run(10_000);
+  const TaskTemplate = {
+    ContainerSpec: { Mounts: [{ TmpfsOptions: { Mode: 2 ** 32 - 1 } }], DNSConfig: { Nameservers: ["10.0.0.1"] } },
+    Resources: { Reservations: { MemoryBytes: 1 } },
+    RestartPolicy: { Delay: 9e18 },
+  };
+  expect(await docker.call("GET /services")).toMatchObject([
+    { Spec: { TaskTemplate, UpdateConfig: { Monitor: 9e18, MaxFailureRatio: 0.25 } } },
+  ]);
+  expect(await docker.call("GET /tasks")).toMatchObject([{ Spec: TaskTemplate }]);
+  await docker.update("shop_web", replicas(2));
+  expect(await client("GET /v1/services")).toMatchObject([{ version: 1, desired: 2 }]);
 });

@@ -89,6 +89,8 @@ class FakeCluster {
   sizeOf: (node: string, volume: string) => number = () => 4_096;
   /** The volumes whose old copies somebody has written to. */
   changedOldCopies: readonly string[] = [];
+  /** The nodes that the cleanup of staging volumes was asked to check again. */
+  readonly stagingChecks: NodeId[] = [];
   /** The volumes that were deleted on their nodes without davit. */
   goneVolumes: readonly string[] = [];
   /** The Docker volumes that were created without davit, by the name of their node. */
@@ -199,6 +201,7 @@ class FakeCluster {
     | "volumes"
     | "transfers"
     | "backups"
+    | "stagingCleanup"
     | "cleanupMessageOf"
     | "addressAdviceFor"
     | "links"
@@ -268,6 +271,8 @@ class FakeCluster {
         },
       },
       volumes: {
+        checkOldData: async (node) => this.refuseMove(node.name),
+        fingerprint: async () => "unchanged",
         findContinued: async (_oldNode, _currentNode, names) =>
           names.filter((name) => !this.changedOldCopies.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
@@ -287,6 +292,7 @@ class FakeCluster {
         listSnapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
         listSourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),
       },
+      stagingCleanup: { checkAgain: (id) => void this.stagingChecks.push(id) },
       cleanupMessageOf: () => "",
       addressAdviceFor: () => undefined,
       links: {

@@ -33,23 +33,26 @@ export function awaitsStartOrder(live: readonly Task[]): boolean {
   return live.some(waits) && !live.every(waits);
 }
 
-/** Whether none of a service's old tasks works or ever worked. In that case an update replaces all of them at once. */
+/** Whether an update must replace the task. A version that differs only in policies or labels keeps the same tasks. */
+export function isOldTask(state: State, service: Service, task: Task): boolean {
+  const hashOf = (version: number): string | undefined =>
+    state.serviceVersion.get(versionKey(service.id, version))?.templateHash;
+  return hashOf(task.specVersion) !== hashOf(service.version) || task.forceUpdateCount < service.forceUpdateCount;
+}
+
+/** Whether none of the old ones among `tasks` works or ever worked. In that case an update replaces all of them at once. */
 export function areAllOldTasksBroken(
   state: State,
   service: Service,
   isHealthy: (task: Task) => boolean,
-  isCounted: (task: Task) => boolean = () => true,
+  tasks: readonly Task[] = [...state.task.values()],
 ): boolean {
-  const hashOf = (version: number): string | undefined =>
-    state.serviceVersion.get(versionKey(service.id, version))?.templateHash;
-  // Compare template hashes: a version that differs only in policies or labels keeps the same tasks.
-  const old = [...state.task.values()].filter(
+  const old = tasks.filter(
     (task) =>
       task.serviceId === service.id &&
       task.desired === "running" &&
       task.deregistration === undefined &&
-      isCounted(task) &&
-      (hashOf(task.specVersion) !== hashOf(service.version) || task.forceUpdateCount < service.forceUpdateCount),
+      isOldTask(state, service, task),
   );
   const isLost = (task: Task): boolean =>
     !isHealthy(task) &&

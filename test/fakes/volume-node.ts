@@ -90,6 +90,7 @@ export class VolumeNode {
         const data = this.entries.get(name)?.data;
         return data && { inode: String(data.inode), isEmpty: data.writes.length === 0, modifiedAtMs: 1 };
       },
+      lastChangeMs: async () => 1,
       createData: async ({ name }) => {
         this.#change();
         return { inode: String(this.put(name, []).data?.inode), isEmpty: true, modifiedAtMs: 1 };
@@ -105,6 +106,7 @@ export class VolumeNode {
         const [files, removedFiles] = [writes.length, writes.filter((write) => !nextWrites.has(write)).length];
         return { files, bytes: files, removedFiles, removedBytes: removedFiles, unchangedFiles: files - removedFiles };
       },
+      digestData: async ({ name }) => JSON.stringify(this.writesOf(name) ?? []),
       breakHardLinks: async () => this.#change(),
       moveData: async (from, to) => {
         this.#change();

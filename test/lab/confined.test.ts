@@ -65,6 +65,47 @@ test("a confined token deploys and operates its stack over SSH, once its port is
   await must("status");
 });
 
+test("a confined stack gets no secret through a name that a rollback has left, and needs its grant for a network that it has created", async () => {
+  const image = `${lab.registry}/web:v1`;
+  const web = { image, networks: ["common"], volumes: ["data:/data"] };
+  const once = { image, entrypoint: ["sleep", "600"], stop_grace_period: "1s", deploy: { mode: "replicated-job" } };
+  const file = { name: "shop", services: { web }, networks: { common: { name: "common" } }, volumes: { data: {} } };
+  writeFileSync(join(home, "common.yaml"), JSON.stringify(file));
+  writeFileSync(join(home, "job.yaml"), JSON.stringify({ ...file, services: { web, once } }));
+  await lab.on("n1", "davit grant add shop network=common");
+  await must("deploy", "--file", "common.yaml");
+  await must("service", "rollback", "shop_web");
+  expect((await lab.shell("n1", "echo x | davit secret create shop_key -")).stderr).toContain("shop_web refers to");
+  await must("deploy", "--file", "common.yaml");
+  await must("deploy", "--detach", "--file", "job.yaml");
+  await waitUntil("the job runs", 60_000, async () => (await must("job", "history", "shop_once")).includes("running"));
+  await lab.on("n1", "davit grant rm shop network=common");
+  expect((await davit(["exec", "web", "true"])).stderr).toContain("network=common");
+  await must("job", "cancel", "shop_once");
+  const networks = { n: { name: "common", external: true } };
+  const blog = { name: "blog", services: { web: { image, networks: ["n"] } }, networks };
+  writeFileSync(`${lab.rootOf("n1")}/root/blog.yaml`, JSON.stringify(blog));
+  expect((await lab.shell("n1", "davit deploy --file /root/blog.yaml")).stderr).toContain("the confined stack shop");
+  await lab.on("n1", "davit grant add shop network=common");
+});
+
+test("another stack's volume does not get the data that a confined token has left under its name", async () => {
+  const fileOf = (name: string, volume: string): string => {
+    const services = { kept: { image: `${lab.registry}/web:v1`, volumes: [`${volume}:/d`] } };
+    return JSON.stringify({ name, services, volumes: { [volume]: {} } });
+  };
+  writeFileSync(join(home, "kept.yaml"), fileOf("shop", "e_data"));
+  writeFileSync(`${lab.rootOf("n1")}/root/kept.yaml`, fileOf("shop_e", "data"));
+  await must("deploy", "--file", "kept.yaml", "kept");
+  await must("service", "rm", "shop_kept");
+  await waitUntil(
+    "the volume is removed",
+    60_000,
+    async () => (await davit(["volume", "rm", "--keep-data", "shop_e_data"])).exitCode === 0,
+  );
+  expect((await lab.shell("n1", "davit deploy --file /root/kept.yaml")).stderr).toContain("has left its data");
+});
+
 test("a task is refused if a Docker volume with its volume's name already exists and points to a host folder", async () => {
   await lab.on("n1", "docker volume create --opt type=none --opt o=bind --opt device=/etc shop_left");
   const services = { left: { image: `${lab.registry}/web:v1`, volumes: ["left:/left"] } };
@@ -74,6 +115,21 @@ test("a task is refused if a Docker volume with its volume's name already exists
     (await must("service", "ps", "shop_left")).includes("a Docker volume shop_left already exists"),
   );
   expect(await lab.on("n1", "docker ps --all --quiet --filter volume=shop_left")).toBe("");
+});
+
+test("what a confined token has deployed after a backup gets no bind mount after the restore", async () => {
+  await lab.on("n1", `davit backup /root/b.tgz && docker pull ${lab.registry}/web:v1`);
+  await lab.on("n1", `docker tag ${lab.registry}/web:v1 own:1 && docker save -o /root/own.tar own:1`);
+  await must("image", "push", "--stack", "shop", `${lab.rootOf("n1")}/root/own.tar`);
+  const fileWith = (keys: object) => JSON.stringify({ name: "shop", services: { own: { image: "own:1", ...keys } } });
+  writeFileSync(join(home, "own.yaml"), fileWith({}));
+  writeFileSync(`${lab.rootOf("n1")}/root/own.yaml`, fileWith({ volumes: ["/srv:/h"] }));
+  await must("deploy", "--file", "own.yaml", "own");
+  await lab.on("n1", "davit restore /root/b.tgz --force --yes");
+  const update = await lab.shell("n1", "davit docker service update -d --mount-add type=bind,src=/srv,dst=/h shop_own");
+  expect(update.stderr).toContain("a confined token may have deployed");
+  const deployment = await lab.shell("n1", "davit deploy --file /root/own.yaml own");
+  expect(deployment.stderr).toContain("a confined token may have pushed its image");
 });
 
 test("an SSH key that is restricted to the API allows no shell, forwarding or socket access, and the API still requires a valid token", async () => {

@@ -116,6 +116,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     volumeStore: nowhere,
     transfers: nowhere,
     backups: nowhere,
+    stagingCleanup: nowhere,
     cleanupMessageOf: () => "",
     addressAdviceFor: () => undefined,
     links: nowhere,

@@ -62,6 +62,22 @@ describe("the SQLite store", () => {
     await store.close();
   });
 
+  test.each([1, 60])(
+    "the events of %i busy stacks do not push out those of a quiet stack or of the cluster",
+    async (count) => {
+      const store = await open(newDir());
+      await store.beginEpoch({ epoch: 1, nonce: "a" });
+      const quiet = [event, { ...event, stack: "blog" }];
+      const busy = Array.from({ length: 21_000 }, (_, index) => ({ ...event, stack: `shop${index % count}` }));
+      await store.commit(commitOf(1, [], { events: [...quiet, ...busy] }));
+      const { events, oldestSeq, newestSeq } = await store.events(0, Number.MAX_SAFE_INTEGER);
+      expect(events.slice(0, 2)).toMatchObject(quiet);
+      expect(events.length).toBe(count === 1 ? HISTORY_LIMIT + 2 : 2 * HISTORY_LIMIT);
+      expect(events.filter(({ seq }) => seq >= oldestSeq).length).toBe(newestSeq - oldestSeq + 1);
+      await store.close();
+    },
+  );
+
   test("refused requests have their own size limit in the audit log, so they never evict entries that record changes", async () => {
     const store = await open(newDir());
     await store.beginEpoch({ epoch: 1, nonce: "a" });

@@ -132,6 +132,9 @@ export const RULES: readonly Rule[] = [
     /\b(reason|message|remedy|hint)\??\.(includes|startsWith|endsWith|match)\(["`/]|\/\.(test|exec)\([\w.?]*\.(reason|message)\b/,
     (path) => /^src\/(api|cli|dashboard|core\/(problems|plan))\//.test(path),
   ),
+  never("syncs files itself, because Bun ignores a failed `flush`", /\bflush: true\b/, (path) =>
+    /^(src|workers)\//.test(path),
+  ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(
     "waits for ports only where the simulator runs it",

@@ -19,6 +19,7 @@ import { AppliedVersions } from "./applied-versions.ts";
 import { TaskFence, watchdogStatus } from "./fence/task-fence.ts";
 import { ConditionMonitor } from "./host/condition-monitor.ts";
 import { ConfigStore } from "./state/config-store.ts";
+import { ImagePushStore } from "./state/image-push-store.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { AssignmentStore } from "./state/assignment-store.ts";
 import { SecretStore } from "./state/secret-store.ts";
@@ -75,6 +76,7 @@ export class AgentCore implements SharedSessionState {
   /** The issuer is the coordinator, which issues the tokens that this agent verifies. */
   readonly issuerKeys: IssuerKeys;
   readonly issuerTime: CoordinatorClock;
+  readonly imagePushes: ImagePushStore;
   readonly votes: VoteStore;
   readonly epochs: EpochStore;
   readonly lease: LeaseStore;
@@ -111,6 +113,7 @@ export class AgentCore implements SharedSessionState {
     this.issuerKeys = ports.issuerKeys;
     this.issuerTime = new CoordinatorClock(ports.clock);
     this.epochs = loaded.epochs;
+    this.imagePushes = new ImagePushStore(ports.disk, ports.log);
     this.votes = createVoteStore(ports.disk, () => this.newNonce());
     this.lease = loaded.lease;
     this.assignments = loaded.assignments;

@@ -57,7 +57,9 @@ export type AgentPorts = {
    * Called before a task's container starts: checks that the task may use its volumes, and records that use. If absent,
    * nothing is checked.
    */
-  readonly checkAndRecordVolumeUse?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
+  readonly checkAndRecordVolumeUse?:
+    | ((volumes: readonly VolumeAssignment[], service?: string) => Promise<void>)
+    | undefined;
   /** Called after a task's container has stopped: records that the task no longer uses the volumes. Never rejects. */
   readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   /** Keeps the logs of removed containers. If absent, a log is deleted with its container. */

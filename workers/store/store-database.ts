@@ -40,6 +40,8 @@ export const HISTORY_LIMIT = 10_000;
  * by making many changes. These older entries are at most HISTORY_LIMIT again.
  */
 export const CHANGES_KEPT_PER_ACTOR = 500;
+/** Likewise, each stack keeps this many of its newest events, so that a busy stack cannot push out the others'. */
+const EVENTS_KEPT_PER_STACK = 500;
 /**
  * How many audit entries for denied requests are kept. They have their own limit, so that many denials cannot push out
  * the record of changes.
@@ -176,7 +178,7 @@ export class StoreDatabase {
     };
     return {
       events: this.#history<DavitEvent>("event", sinceSeq, limit),
-      oldestSeq: seqRange.oldest ?? 0,
+      oldestSeq: this.#seqAfterLastGap(seqRange.newest ?? 0) ?? seqRange.oldest ?? 0,
       newestSeq: seqRange.newest ?? 0,
     };
   }
@@ -220,6 +222,16 @@ export class StoreDatabase {
     return migrate(this.connection.database, MIGRATIONS, (version) =>
       savePreMigrationDatabase(this.connection.database, this.connection.path, version),
     );
+  }
+
+  /** The newest HISTORY_LIMIT events have no gaps, so the search starts before them. */
+  #seqAfterLastGap(newestSeq: number): number | undefined {
+    const row = this.connection
+      .statement(
+        "SELECT seq FROM event WHERE seq <= ? AND seq - 1 NOT IN (SELECT seq FROM event) ORDER BY seq DESC LIMIT 1",
+      )
+      .get(newestSeq - HISTORY_LIMIT + 1) as { seq: number } | null;
+    return row?.seq;
   }
 
   #history<Entry>(table: "event" | "audit", sinceSeq: number, limit: number, condition = "true"): Entry[] {
@@ -274,8 +286,24 @@ export class StoreDatabase {
     this.#rowsSinceTrim += writtenRows;
     if (writtenRows === 0 || this.#rowsSinceTrim < TRIM_INTERVAL_ROWS) return;
     this.#rowsSinceTrim = 0;
-    this.connection.run("DELETE FROM event WHERE seq <= (SELECT max(seq) FROM event) - ?", HISTORY_LIMIT);
+    this.#trimEvents();
     this.#trimAuditedChanges();
+  }
+
+  /**
+   * Events without a stack are grouped by the kind of their subject, because a stack causes some of them, such as those
+   * of certificates. If too many older events remain, the groups with the most events lose theirs first.
+   */
+  #trimEvents(): void {
+    const isOld = "seq <= (SELECT max(seq) FROM event) - ?1";
+    const group = "coalesce(json_extract(record, '$.stack'), ' ' || subject_kind)";
+    const ages = `SELECT seq, row_number() OVER (PARTITION BY ${group} ORDER BY seq DESC) AS age FROM event`;
+    const kept = `SELECT seq FROM (${ages}) WHERE ${isOld} AND age <= ?2 ORDER BY age, seq DESC LIMIT ?1`;
+    this.connection.run(
+      `DELETE FROM event WHERE ${isOld} AND seq NOT IN (${kept})`,
+      HISTORY_LIMIT,
+      EVENTS_KEPT_PER_STACK,
+    );
   }
 
   /** `age` counts from the newest change of all, and `actor_age` from the newest change of the same caller. */

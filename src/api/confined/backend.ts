@@ -18,7 +18,7 @@ import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../.
 import { visibleState } from "../../core/confinement/visible-state.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import type { NodeId, TaskId } from "../../core/model/ids.ts";
+import type { TaskId } from "../../core/model/ids.ts";
 import { LimitedQueue } from "../../core/model/limited-queue.ts";
 import type { Cluster, DavitEvent, Volume } from "../../core/model/records.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
@@ -28,11 +28,19 @@ import type { UsageBackend } from "../usage-backend.ts";
 
 /** The number of events that are read at once while searching for the events of the token's stacks. */
 const EVENT_PAGE_SIZE = 500;
-/** A node runs eight searches of past logs at once. A token's further searches wait on the coordinator. */
+/** A node runs eight searches of past logs at once. A stack's further searches wait on the coordinator. */
 export const MAX_SEARCHES_PER_NODE = 3;
 
+/** The searches of past logs, by node and pattern. All tokens of a pattern share a queue. */
+export type SearchQueues = Map<string, LimitedQueue>;
+
 /** `changeCount` returns a number that grows with each change of the state. */
-export function confinedBackend(backend: Backend, confinement: Confinement, changeCount: () => number): Backend {
+export function confinedBackend(
+  backend: Backend,
+  confinement: Confinement,
+  changeCount: () => number,
+  searches: SearchQueues,
+): Backend {
   const { pattern } = confinement;
   let cache: { readonly count: number; readonly state: State } | undefined;
   const ownState = (): State => {
@@ -51,7 +59,7 @@ export function confinedBackend(backend: Backend, confinement: Confinement, chan
       const response = await backend.listLogs(id, request);
       return { ...response, logs: response.logs.filter(({ stack }) => matchesStack(pattern, stack)) };
     },
-    readLogs: limitedSearches(backend),
+    readLogs: limitedSearches(backend, pattern, searches),
     // Nodes keep access logs by the service's name, which a service of another stack may have had before.
     accessLog: (id, name, options, onLine, signal) => {
       const onOwnLine = (line: TaskLogLine): void => {
@@ -66,11 +74,11 @@ export function confinedBackend(backend: Backend, confinement: Confinement, chan
 }
 
 /** A search lasts until its reader has read everything, so a slow reader could block the logs of all other stacks. */
-function limitedSearches(backend: Backend): Backend["readLogs"] {
-  const queues = new Map<NodeId, LimitedQueue>();
+function limitedSearches(backend: Backend, pattern: string, queues: SearchQueues): Backend["readLogs"] {
   return (id, request, onMessage, signal) => {
-    const queue = queues.get(id) ?? new LimitedQueue(MAX_SEARCHES_PER_NODE);
-    queues.set(id, queue);
+    const key = `${id} ${pattern}`;
+    const queue = queues.get(key) ?? new LimitedQueue(MAX_SEARCHES_PER_NODE);
+    queues.set(key, queue);
     return queue.run(async () => {
       if (!signal.aborted) await backend.readLogs(id, request, onMessage, signal);
     });
@@ -170,8 +178,7 @@ function withFilteredTexts<Result>(pattern: string, command: Command<Result>): C
       );
       return { ...outcome, result: { ...filter(result), steps } };
     } catch (error) {
-      // A `forbidden` error about a grant (a permission from an admin) only repeats the names in the request.
-      throw error instanceof DavitError && error.code === "forbidden" ? error : filteredError(error, filter);
+      throw filteredError(error, filter);
     }
   };
 }

@@ -10,10 +10,12 @@ const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
 const REFUSED_SHARED_SECRET = "this command is for secrets that stacks share";
 export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
 
-/** Returns what a token for `stack` can do instead of the request that was refused for this reason. */
-export function remedyOfRefusal(reason: string, stack: string): string {
+/** Returns what a token for `pattern` can do instead of the request that was refused for this reason. */
+export function remedyOfRefusal(reason: string, pattern: string): string {
+  const stack = pattern.replace("*", "1");
+  const flag = stack === pattern ? `--stack ${stack}` : `--stack with one stack, such as ${stack},`;
   if (reason === REFUSED_SHARED_SECRET)
-    return `for one of the stack's own, declare it in the Compose file and deploy, or run: davit secret create --stack ${stack} ${stack}_NAME FILE`;
+    return `for one of the stack's own, declare it in the Compose file and deploy, or add ${flag} to this command, with a name that starts with ${stack}_`;
   if (reason === REFUSED_OTHER_BACKUPS)
     return "leave out --from and --from-volume to use the volume's own backups, or ask an admin";
   return "ask an admin";
@@ -163,6 +165,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "DELETE /v1/volumes/{ref}/old-copies": ALLOWED,
   "POST /v1/volumes/{ref}/promote": ALLOWED,
   "POST /v1/volumes/{ref}/restore": ALLOWED,
+  "DELETE /v1/volumes/{ref}/restore": ALLOWED,
   "GET /v1/volumes/{ref}/snapshots": ALLOWED,
   "POST /v1/volumes/{ref}/snapshots/search": REFUSED_OTHER_BACKUPS,
   "POST /v1/volumes/{ref}/use": ALLOWED,

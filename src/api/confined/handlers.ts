@@ -13,7 +13,7 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { explainView } from "../explain.ts";
 import { grantViews } from "../grants.ts";
 import { imageHandlers } from "../images.ts";
-import { confinedBackend } from "./backend.ts";
+import { confinedBackend, type SearchQueues } from "./backend.ts";
 
 type AllHandlers = Handlers<Contract>;
 
@@ -24,6 +24,7 @@ export function handlersByCaller(
 ): (actor: Actor) => AllHandlers {
   const unconfined = createHandlers(deps);
   const byToken = new Map<string, { readonly actor: Actor; readonly handlers: AllHandlers }>();
+  const searches: SearchQueues = new Map();
   let notifications = 0;
   deps.backend.onChange(() => void (notifications += 1));
   // After a commit, other listeners may run before the listener above. The count includes the revision, so that they
@@ -40,7 +41,7 @@ export function handlersByCaller(
       backend: withoutAddressesInRejections(
         deps,
         pattern,
-        confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount),
+        confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount, searches),
       ),
       confinedGrantViews: () => grantViews(deps.backend.world().state, deps.backend.nowMs(), pattern),
     };

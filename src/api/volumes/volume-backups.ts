@@ -7,15 +7,19 @@ import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
+import { describeBackupFailure } from "../../core/commands/volumes/earlier-backups-advice.ts";
 import { hasSameOriginAsLastBackup } from "../../core/commands/volumes/kept-backups.ts";
 import { repositoryCheckFailure } from "../../core/commands/volumes/repository-checks.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
+import { hasProtectedBackups } from "../../core/commands/volumes/protected-backups.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
   backupRecordOf,
   backUpVolume,
+  cancelRestore,
   withLastUsedBackupSettings,
   repositoryOf,
+  type RestoreInput,
   restoreNewVolume,
   restoreVolume,
   verifyBackup,
@@ -25,6 +29,7 @@ import {
   backupFailureCauseOf,
   isRepositoryMissing,
   isSameSnapshot,
+  lastBackupWarnings,
   newerBackupWarning,
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -32,6 +37,7 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
 import type { State, World } from "../../core/model/world.ts";
+import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../bind.ts";
 import { REFUSED_OTHER_BACKUPS } from "../confined/endpoints.ts";
 import type { Actor } from "../context.ts";
@@ -45,11 +51,11 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
     { actor, ifMatch }: { readonly actor: Actor; readonly ifMatch: IfMatch | undefined },
     action: string,
     ref: string,
-    createCommand: (id: string) => Command<Volume>,
+    createCommand: (id: string) => Command<Volume> | Promise<Command<Volume>>,
   ): Promise<VolumeBackupView> => {
     const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), ref);
     requireStackAccess(deps, actor, action, stack);
-    const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), createCommand(id));
+    const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), await createCommand(id));
     const { result } = await mutate(deps, actor, action, command, name);
     return volumeBackupView(backend.world().state, result) ?? {};
   };
@@ -63,7 +69,9 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       const isConnected = (id: NodeId): boolean => backend.world().presence.get(id) === "ready";
       const input = { snapshot, node, deletePrevious, worldOf, isConnected };
       if (from === undefined)
-        return await runCommand(request, "volume.restore", ref, (id) => restoreVolume({ ...input, ref: id }));
+        return await runCommand(request, "volume.restore", ref, (id) =>
+          prepareRestore(backend, restoreVolume, { ...input, ref: id }),
+        );
       const { source, snapshots, volume } = await resolveSourceSnapshots(deps, request.actor, "volume.restore", {
         ref,
         from,
@@ -71,29 +79,57 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
       });
       checkHasSnapshot(source, snapshots, snapshot);
       if (volume !== undefined)
-        return await runCommand(request, "volume.restore", ref, (id) => restoreVolume({ ...input, ref: id, source }));
+        return await runCommand(request, "volume.restore", ref, (id) =>
+          prepareRestore(backend, restoreVolume, { ...input, ref: id, source }),
+        );
       const { result } = await mutate(
         deps,
         request.actor,
         "volume.restore",
-        restoreNewVolume({ ...input, ref, source }),
+        await prepareRestore(backend, restoreNewVolume, { ...input, ref, source }),
         ref,
       );
       return volumeBackupView(backend.world().state, result) ?? {};
     },
-    "GET /v1/volumes/{ref}/snapshots": async ({ params: { ref }, query, actor }) => {
-      const { state } = backend.world();
-      const { keptBackups } = backupRecordOf(state, findByNameOrId("volume", state.volume.values(), ref).id);
-      return (await listSnapshots(deps, actor, ref, query.node)).map((snapshot) => ({
-        ...snapshotView(snapshot),
-        ...(snapshot.atMs <= (keptBackups?.untilMs ?? -Infinity) && { isKept: true as const }),
-      }));
-    },
+    "DELETE /v1/volumes/{ref}/restore": ({ params, ...request }) =>
+      runCommand(request, "volume.cancel_restore", params.ref, cancelRestore),
+    "GET /v1/volumes/{ref}/snapshots": ({ params, query, actor }) => snapshotViews(deps, actor, params.ref, query.node),
     "POST /v1/volumes/{ref}/snapshots/search": async ({ params: { ref }, body, actor }) =>
       (await resolveSourceSnapshots(deps, actor, "volume.search_snapshots", { ref, ...body })).snapshots.map(
         snapshotView,
       ),
   };
+}
+
+/** A restore may wait for hours. So `deletePrevious` covers only the data that the node has now. */
+async function prepareRestore<Input extends RestoreInput>(
+  backend: Backend,
+  restore: (input: Input) => Command<Volume>,
+  input: Input,
+): Promise<Command<Volume>> {
+  if (input.deletePrevious !== true) return restore(input);
+  const { name, nodeId } = backend.dryRun((state, context) => {
+    const outcome = restore(input)(state, context);
+    const [record = backupRecordOf(state, outcome.result.id)] = outcome.changes.flatMap((change) =>
+      change.kind === "volumeBackup" && change.op === "put" ? [change.record] : [],
+    );
+    return { ...outcome, result: { name: outcome.result.name, nodeId: record.run?.nodeId } };
+  });
+  return restore({ ...input, deletableFingerprint: nodeId && (await backend.volumeFingerprint(nodeId, name)) });
+}
+
+async function snapshotViews(
+  deps: ApiDependencies,
+  actor: Actor,
+  ref: string,
+  nodeRef: string | undefined,
+): Promise<readonly SnapshotView[]> {
+  const { state } = deps.backend.world();
+  const { keptBackups } = backupRecordOf(state, findByNameOrId("volume", state.volume.values(), ref).id);
+  return (await listSnapshots(deps, actor, ref, nodeRef)).map((snapshot) => ({
+    ...snapshotView(snapshot),
+    ...(snapshot.atMs <= (keptBackups?.untilMs ?? -Infinity) && { isKept: true as const }),
+  }));
 }
 
 /**
@@ -174,12 +210,12 @@ function readerNodeOf(world: World, name: string, volume: Volume | undefined, no
   if (nodeRef !== undefined) return findByNameOrId("node", world.state.node.values(), nodeRef);
   const node = chooseReaderNode(world, volume?.id);
   if (node !== undefined) return node;
-  throw new DavitError("unavailable", `cannot list the backups of ${name}: no node answers`, {
+  throw new DavitError("unavailable", `no node answers that could read the backups of ${name}`, {
     hint: "see davit node ls",
   });
 }
 
-function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {
+function snapshotView({ atMs, volumeId: _volumeId, ...rest }: Snapshot): SnapshotView {
   return { ...rest, at: toIsoTime(atMs) };
 }
 
@@ -194,7 +230,12 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const { lastBackup, lastVerification, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
   const failures = Object.entries(failuresByKind).map(([kind, failure]) => {
     const cause = optionalField("cause", backupFailureCauseOf(failure));
-    return { kind: kind as BackupRun["kind"], at: toIsoTime(failure.atMs), message: failure.message, ...cause };
+    return {
+      kind: kind as BackupRun["kind"],
+      at: toIsoTime(failure.atMs),
+      message: describeBackupFailure(state, volume, failure),
+      ...cause,
+    };
   });
   const obstacles = [...backupSettingsErrors(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
   const nodeIds = state.volumePin.get(volume.id)?.nodeIds ?? [];
@@ -203,7 +244,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const { newerBackup } = record ?? {};
   const warnings = [
     ...(newerBackup && newerBackup.repository !== repository ? [newerBackupWarning(volume.name, newerBackup)] : []),
-    ...(repository === undefined ? [] : (lastBackup?.warnings ?? [])),
+    ...(repository === undefined || record === undefined ? [] : lastBackupWarnings(volume.name, record)),
   ];
   return {
     ...optionalField("repository", repository),
@@ -211,6 +252,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(obstacles.length === 0 ? {} : { obstacles }),
     ...(warnings.length === 0 ? {} : { warnings }),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
+    ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
     ...(lastBackup === undefined
       ? {}
       : { lastAt: toIsoTime(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),

@@ -11,13 +11,13 @@ import {
   resolveImportTarget,
   importVolume,
   moveVolume,
-  withOldCopiesDeleted,
   startedTransfers,
 } from "../../core/commands/volumes/volume-transfers.ts";
+import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "../../core/commands/volumes/move-space.ts";
 import { recordEmptiedVolume } from "../../core/commands/volumes/volume-backups.ts";
 import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
-import { checkDeletesOnlyCurrentData, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
-import { checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
+import { checkDeletesOnlyCurrentData, checkNoOtherData } from "../../core/facts/volume-replicas.ts";
+import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
@@ -62,7 +62,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
-      const command = await prepareMoveCommand(backend, body, (unsuitableNodes) => {
+      const command = await prepareMoveCommand(backend, name, body, (unsuitableNodes) => {
         const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: createWorldBuilder(backend) });
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
       });
@@ -78,6 +78,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
  */
 async function prepareMoveCommand(
   backend: Backend,
+  volume: string,
   { node, deletePrevious = false }: { readonly node?: string; readonly deletePrevious?: boolean },
   createMoveCommand: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
 ): Promise<Command<Volume>> {
@@ -94,27 +95,15 @@ async function prepareMoveCommand(
       await backend.checkVolumeMove(transfer);
       return command;
     } catch (error) {
-      if (isBlockedByOldCopy(error, backend.world().state, transfer)) {
-        if (deletePrevious) return withOldCopiesDeleted(command);
-        throw new DavitError("conflict", `${error.message}, because the old copy on that node takes up space`, {
-          kind: error.kind,
-          hint: "free some space on that node, or use another one. Or add --delete-previous (API: deletePrevious), which deletes the old copy there for good",
-        });
+      const oldCopies = oldCopiesOnTarget(backend.world().state, transfer);
+      if (oldCopies.length > 0 && error instanceof DavitError && error.kind === "no_space_for_both") {
+        if (deletePrevious) return withOldCopyDeleted(command, error);
+        throw oldCopyError(error, oldCopies, volume);
       }
       if (node !== undefined || !isNoSpaceError(error)) throw error;
       fullNodes.set(transfer.to, NO_SPACE_REASON);
     }
   }
-}
-
-/**
- * Whether the target node lacks space because it holds an outdated copy of one of the volumes. A volume replica does not
- * count, because a move never deletes a replica.
- */
-function isBlockedByOldCopy(error: unknown, state: State, { volumeIds, to }: VolumeTransfer): error is DavitError {
-  const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
-  const hasOldCopy = volumes.some((volume) => staleDataNodesOf(state, volume).includes(to));
-  return hasOldCopy && error instanceof DavitError && error.kind === "no_space_for_both";
 }
 
 /** Wraps a command so that its result is the list of volume transfers that it starts. */
@@ -248,6 +237,8 @@ async function receiveVolume(
   const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: createWorldBuilder(backend) };
   const { volume, node } = resolveImportTarget(backend.world().state, input);
   checkNoRestore(backend.world().state, volume, node.id, `cannot import ${volume.name}`);
+  checkNotPaused(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
+  checkNoOtherData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   if (upload.deletePrevious !== undefined)
     checkDeletesOnlyCurrentData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   const release = nodeStreamLimits.acquire(actor, node);

@@ -2,16 +2,18 @@
 // `use` switches to the outdated copy on a node. `forget` lets the services continue without the data.
 
 import type * as contract from "../../contract/volumes.ts";
+import type { IfMatch } from "../../core/commands/change-set.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import { planEmptyStart } from "../../core/commands/volumes/empty-start.ts";
 import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume-replica.ts";
 import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
-import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
-import { importVolume, resolveImportTarget, volumesToSwitch } from "../../core/commands/volumes/volume-transfers.ts";
+import { cancelWaitingDeletions, nodeName, waitingDeletionsOf } from "../../core/commands/volumes/volume-deletions.ts";
+import { volumesToSwitch } from "../../core/commands/volumes/volume-groups.ts";
+import { importVolume, resolveImportTarget } from "../../core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../core/commands/volumes/volumes.ts";
 import { primaryNodeOf, volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
-import { transferOf } from "../../core/facts/volume-transfers.ts";
+import { hasVolumeOperations, transferOf } from "../../core/facts/volume-transfers.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
@@ -49,8 +51,10 @@ export function recoveryHandlers(deps: ApiDependencies) {
       const { id, name, stack, originalName } = find(params.ref);
       requireStackAccess(deps, actor, "volume.use", stack);
       if (originalName !== undefined) requireStackAccess(deps, actor, "volume.use", find(originalName).stack);
+      if (node !== undefined) await keepDataOnDownNode(deps, { actor, ifMatch }, find(id), node);
       const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
-      const missing = await backend.missingVolumes(nodeWithStaleData(backend.world(), { ref: id, node }).id, names);
+      const nodeId = nodeWithStaleData(backend.world(), { ref: id, node }).id;
+      const missing = await backend.missingVolumes(nodeId, names);
       const use = useVolumeData({
         ref: id,
         node,
@@ -58,6 +62,11 @@ export function recoveryHandlers(deps: ApiDependencies) {
         volumeNamesOnNode: new Set(names).difference(new Set(missing)),
       });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
+      if (hasVolumeOperations(backend.world().state, nodeId)) {
+        // The command's own refusals come first, because they name the service instead of its container.
+        backend.dryRun(command);
+        await backend.checkOldData(nodeId, originalName ?? name, originalName && name);
+      }
       const { result } = await mutate(deps, actor, "volume.use", command);
       return volumeView(backend.world().state, result);
     },
@@ -72,6 +81,32 @@ export function recoveryHandlers(deps: ApiDependencies) {
       return volumeView(backend.world().state, result);
     },
   } satisfies Partial<Handlers<typeof contract>>;
+}
+
+/**
+ * Cancels the deletion of old data that the user wants to use, if its node is down. Otherwise the data would be gone
+ * before the command can be repeated. Then throws `unavailable`, because the data cannot be used yet.
+ */
+async function keepDataOnDownNode(
+  deps: ApiDependencies,
+  { actor, ifMatch }: { readonly actor: Actor; readonly ifMatch: IfMatch | undefined },
+  volume: Volume,
+  nodeRef: string,
+): Promise<void> {
+  const { backend } = deps;
+  const node = findByNameOrId("node", backend.world().state.node.values(), nodeRef);
+  if (waitingDeletionsOf(backend.world(), volume, node.id).length === 0) return;
+  const cancel = (state: State) => cancelWaitingDeletions({ ...backend.world(), state }, volume, node.id);
+  const command = ifUnchanged(`volume ${volume.name}`, ifMatch, (state) => state.volume.get(volume.id), cancel);
+  const { result: isCancelled } = await mutate(deps, actor, "volume.use", command);
+  if (isCancelled)
+    throw new DavitError(
+      "unavailable",
+      `the deletion of the old data of ${volume.name} on ${node.name} is cancelled, but that data cannot be used yet: ${node.name} does not answer`,
+      {
+        hint: "the current data stays in use. When the node is back, davit volume ls lists its old data",
+      },
+    );
 }
 
 /**

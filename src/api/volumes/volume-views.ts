@@ -1,11 +1,19 @@
 // Builds the API views of volumes.
 
+import { nodesUsingVolume } from "../../core/facts/tied-nodes.ts";
 import {
+  formerServicesOf,
   mountsVolume,
   runningTasksByVolume,
   servicesWithOldTasksUsing,
 } from "../../core/commands/volumes/volume-users.ts";
-import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import {
+  deletionBlocker,
+  isNodeAway,
+  volumeExists,
+  nodeName,
+  pinOfCurrentData,
+} from "../../core/commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
@@ -14,6 +22,7 @@ import {
   movedFromNodesOf,
   volumeReplicaOf,
   staleDataNodesOf,
+  writesInOldCopiesOf,
 } from "../../core/facts/volume-replicas.ts";
 import { jobsDelayingTransfer, transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -21,7 +30,6 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
-import { nodesUsingVolume } from "../../core/volume-history/inventory.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
@@ -40,11 +48,17 @@ const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is
  */
 export function volumeView(state: State, volume: Volume, tasks = runningTasksByVolume(state)): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
-  const { nodeIds: ids = [], tiedNodeIds = [] } = state.volumePin.get(id) ?? {};
+  const { nodeIds: ids = [], tiedNodeIds = [], otherDataNodeIds = [] } = state.volumePin.get(id) ?? {};
   const staleNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  const formerServices = services.length === 0 && ids.length > 0 ? formerServicesOf(state, volume) : [];
+  const oldCopyWrites = writesInOldCopiesOf(state, volume).map(({ nodeId, sinceMs, untilMs }) => ({
+    node: nodeName(state, nodeId),
+    ...(sinceMs !== undefined && { since: toIsoTime(sinceMs) }),
+    ...(untilMs !== undefined && { until: toIsoTime(untilMs) }),
+  }));
   const replicas = perReplicaVolumesOf(state, volume).map((replicaVolume) => replicaVolume.name);
   return {
     id,
@@ -52,6 +66,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...optionalField("stack", stack),
     driver,
     external,
+    ...optionalField("isDeclaredExternal", volume.isDeclaredExternal),
     ...(replicas.length === 0 ? {} : { replicas }),
     ...optionalField("replica", replica?.slot),
     ...optionalField("folder", volume.folder?.path),
@@ -59,6 +74,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...(ids.length > 1 && tiedNodeIds.length > 0 && { tiedTo: tiedNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(otherDataNodeIds.length > 0 && { otherDataOn: otherDataNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(originalName === undefined
       ? {}
       : {
@@ -70,15 +86,26 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
         }),
     ...(volume.expiresAtMs !== undefined &&
       volume.predatesPreview !== true && { expiresAt: toIsoTime(volume.expiresAtMs) }),
-    ...((volume.isUnclaimed ?? clusterOf(state).restore) !== undefined && { mayHaveUnknownServices: true as const }),
+    ...(mayHaveUnknownServices(state, volume) && { mayHaveUnknownServices: true as const }),
     ...dataStateFields(state, volume),
+    ...optionalField("replacedData", replacedDataView(state, volume)),
+    ...(oldCopyWrites.length > 0 && { oldCopyWrites }),
+    ...optionalField("skippedBackup", skippedBackupView(state, volume)),
     ...optionalField("outsidePaths", state.volumePin.get(id)?.outsidePaths),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),
     services: [...services, ...servicesWithOldTasksUsing(state, volume, tasks)].map((service) => service.name).sort(),
+    ...(formerServices.length > 0 && { formerServices: formerServices.map((service) => service.name).sort() }),
     index,
   };
+}
+
+function skippedBackupView(state: State, { id }: Volume): VolumeView["skippedBackup"] {
+  const backup = state.volumePin.get(id)?.skippedBackup;
+  return (
+    backup && { snapshot: backup.snapshot, newerByMs: backup.newerByMs, promotedAt: toIsoTime(backup.promotedAtMs) }
+  );
 }
 
 /**
@@ -121,15 +148,30 @@ function dataStateFields(
   };
 }
 
+/** Lists the volume's replaced data on nodes that answer, the most recently replaced first. */
+function replacedDataView(state: State, volume: Volume): VolumeView["replacedData"] {
+  const entries = [...state.volume.values()]
+    .filter(({ originalName, stack }) => originalName === volume.name && (stack ?? volume.stack) === volume.stack)
+    .sort((a, b) => b.createdAtMs - a.createdAtMs || a.name.localeCompare(b.name))
+    .flatMap(({ id, name, createdAtMs }) => {
+      const [nodeId] = state.volumePin.get(id)?.nodeIds ?? [];
+      if (nodeId === undefined || isNodeAway(state, nodeId)) return [];
+      return [{ name, node: nodeName(state, nodeId), at: toIsoTime(createdAtMs) }];
+    });
+  return entries.length === 0 ? undefined : entries;
+}
+
 /** Builds the view of the standby copy. The stored records call it a "volume replica"; it is not a service replica. */
 function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
   const replica = volumeReplicaOf(state, id);
   if (replica === undefined) return undefined;
-  const { nodeId, snapshotAtMs, lastError } = replica;
+  const { nodeId, snapshotAtMs, lastError, volumeIds } = replica;
+  const goneIds = volumeIds.filter((other) => state.volumePin.get(other)?.isMissing === true);
   return {
     node: nodeName(state, nodeId),
     ...(snapshotAtMs === undefined ? {} : { at: toIsoTime(snapshotAtMs) }),
     ...(hasEarlierData(replica) && { isOfEarlierData: true as const }),
+    ...(goneIds.includes(id) && goneIds.length < volumeIds.length && { includesIntactVolumes: true as const }),
     ...optionalField("message", lastError),
   };
 }
@@ -277,7 +319,7 @@ function deletionDelayReason(world: World, volume: string, target: PendingDataDe
     case "removed":
       return "the node was removed: the data is deleted when the host joins again";
     case "down":
-      return NODE_DOWN_REASON;
+      return `${NODE_DOWN_REASON}${cancelDeletionHint(world.state, volume, target.nodeId)}`;
     case "last copy":
       return "the node with the current data does not answer, so this copy may be all that is left";
     case "used":
@@ -285,4 +327,16 @@ function deletionDelayReason(world: World, volume: string, target: PendingDataDe
     case undefined:
       return target.failure ?? "";
   }
+}
+
+function cancelDeletionHint(state: State, data: string, nodeId: NodeId): string {
+  const volume = state.volume.get(pinOfCurrentData(state, data, nodeId)?.id ?? "");
+  return volume === undefined
+    ? ""
+    : `. To keep it, run davit volume use ${volume.name} --node ${nodeName(state, nodeId)} before then`;
+}
+
+function mayHaveUnknownServices(state: State, { id, isUnclaimed }: Volume): boolean {
+  const { restore, possiblyUsedVolumeIds = [] } = clusterOf(state);
+  return isUnclaimed === true || restore !== undefined || possiblyUsedVolumeIds.includes(id);
 }

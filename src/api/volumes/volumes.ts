@@ -71,12 +71,19 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
       await mutate(deps, actor, "volume.remove", command);
       return undefined;
     },
-    "DELETE /v1/volumes/{ref}/old-copies": async ({ params, actor, ifMatch }) => {
+    "DELETE /v1/volumes/{ref}/old-copies": async ({ params, query, actor, ifMatch }) => {
       const volume = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       const { id, name, stack } = volume;
       requireStackAccess(deps, actor, "volume.remove_old_copies", stack);
       await checkCurrentDataExists(deps, volume);
-      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), removeStaleData(id));
+      const nodes = backend.world().state.node.values();
+      const nodeId = query.node === undefined ? undefined : findByNameOrId("node", nodes, query.node).id;
+      const command = ifUnchanged(
+        `volume ${name}`,
+        ifMatch,
+        (state) => state.volume.get(id),
+        removeStaleData(id, nodeId),
+      );
       await mutate(deps, actor, "volume.remove_old_copies", command);
       return undefined;
     },

@@ -1,9 +1,10 @@
 // Reads and writes the user's contexts: the names that `davit context add` has given to clusters. They are stored in
 // contexts.json in the user's configuration folder. Only the user can read that file, because it may contain tokens.
 
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { renameDurably } from "../system/durable-rename.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -47,8 +48,8 @@ export function writeContexts(env: Environment, saved: SavedContexts): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     const temporaryPath = `${path}.${process.pid}`;
-    writeFileSync(temporaryPath, `${JSON.stringify(saved, undefined, 2)}\n`, { mode: 0o600, flush: true });
-    renameSync(temporaryPath, path);
+    writeFileSync(temporaryPath, `${JSON.stringify(saved, undefined, 2)}\n`, { mode: 0o600 });
+    renameDurably(temporaryPath, path);
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot write ${path}: ${reasonOf(cause)}`, {
       hint: "check the folder's permissions and free space, or set XDG_CONFIG_HOME to another folder",

@@ -8,7 +8,8 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, prin
 import { EXIT } from "../exit-codes.ts";
 import { completeImageNames, variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { formatAge, formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatAge } from "../render/units.ts";
 import type { PushOptions } from "./push.ts";
 
 const STACK_FLAG = {

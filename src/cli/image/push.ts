@@ -13,7 +13,7 @@ import { shortReference } from "../../core/model/image.ts";
 import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
 import type { ByteStream } from "../../images/streams.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import { tagImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
 
 /** Default directory for temporary files. /tmp is often in memory, and so unsuitable for large files. */

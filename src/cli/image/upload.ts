@@ -7,7 +7,7 @@ import { blobsOf, type ImageBlob, type ImageContent, totalBytes } from "../../co
 import { type ByteStream, gzipped } from "../../images/streams.ts";
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { LiveLines } from "../render/live.ts";
-import { formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 
 /** Compression level, the same as in `docker push`. */
 const GZIP_LEVEL = 6;

@@ -6,7 +6,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { isRetentionEnabled, type LogRetention } from "../../core/model/log-retention.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "../context.ts";
 import { parseDurationMs } from "../../core/model/duration.ts";
-import { formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 
 /** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */
 const MIN_BYTES = 64 * 1024;

@@ -12,7 +12,8 @@ import { parseLabelChanges } from "../labels.ts";
 import { variadicRefArgument, completeNodeNames, NODE_REF } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
-import { formatAge, formatBytes, formatDuration } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatAge, formatDuration } from "../render/units.ts";
 import { nodeAdd } from "./add.ts";
 import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";
@@ -240,7 +241,7 @@ const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>
     } catch (error) {
       if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
       // The host may have no node record. This happens if the coordinator was restored from a backup and the host
-      // joined after that backup was made. The coordinator then knows only the host's name.
+      // joined after that backup was made, or was removed since.
       await client("POST /v1/unknown-hosts/{ref}/confirm-dead", { ref }).catch(() => Promise.reject(error));
       printResult(this, `${ref} is marked as dead; volumes no longer wait for it`);
     }

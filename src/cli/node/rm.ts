@@ -48,7 +48,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   if (data !== undefined) throwIfNodeHasLastCopy(data, node);
   if (data !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(data, node);
   await printAffectedData(this, node);
-  if (!options.volumes) await printOldCopies(this, node);
+  if (!options.volumes) await printUnusedData(this, node);
   if (!yes && this.canPrompt && !(await confirmRemoval(this, node, data)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
@@ -70,9 +70,17 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   printResult(this, `removed ${name}`);
 }
 
-async function printOldCopies(context: CliContext, { name }: NodeView): Promise<void> {
+/** Names the data that the host may have, although no service uses it. */
+async function printUnusedData(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
-  const volumes = (await client("GET /v1/volumes")).filter(({ oldOn }) => oldOn?.includes(name));
+  const allVolumes = await client("GET /v1/volumes");
+  const onHold = allVolumes.filter(({ hold }) => hold !== undefined);
+  if (onHold.length > 0)
+    printInfo(
+      context,
+      `warning: ${name} may have the newest data of ${namesOf(onHold)}. Volumes that wait for it go on waiting until you add the host again, or run davit node confirm-dead ${name}`,
+    );
+  const volumes = allVolumes.filter(({ oldOn }) => oldOn?.includes(name));
   if (volumes.length > 0)
     printInfo(
       context,
@@ -108,16 +116,17 @@ function throwIfNodeHasLastCopy(input: PruneInput, { name }: NodeView): void {
  * Throws `conflict` if the node may have writes that exist nowhere else. Deleting them needs the user's confirmation.
  * That includes all current data, because a second copy or a backup lacks the newest writes.
  */
-function throwIfDataExistsOnlyOnNode(input: PruneInput, { name }: NodeView): void {
+function throwIfDataExistsOnlyOnNode(input: PruneInput, { name, keptVolumes = [] }: NodeView): void {
   const volumes = input.volumes.filter((volume) => {
     const { nodes, external, isMissing } = volume;
     const hasCurrentData = nodes.includes(name) && isMissing !== true;
     return !external && (hasCurrentData || nodesWithOwnWrites(input, volume).includes(name));
   });
-  if (volumes.length > 0)
+  const names = [...volumes.map((volume) => volume.name), ...keptVolumes];
+  if (names.length > 0)
     throw new DavitError(
       "conflict",
-      `cannot delete the volumes of ${name} without a confirmation: it may have the only data of ${namesOf(volumes)}`,
+      `cannot delete the volumes of ${name} without a confirmation: it may have the only data of ${names.join(", ")}`,
       { hint: "to delete that data, run the command again with --yes. To leave it on the host, leave out --volumes" },
     );
 }
@@ -135,6 +144,8 @@ async function confirmRemoval(context: CliContext, node: NodeView, input: PruneI
     printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
   }
   if (input !== undefined) {
+    for (const name of node.keptVolumes ?? [])
+      printInfo(context, `the kept data of removed volume ${name} is deleted, if this cluster has created it`);
     const listedIds = new Set(boundVolumes.map((bound) => bound.volume.id));
     for (const volume of input.volumes) {
       const { id, name, nodes, oldOn, external } = volume;

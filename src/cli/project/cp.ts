@@ -187,10 +187,10 @@ function startTar(args: readonly string[]) {
   child.stdin.on("error", () => undefined);
   const exited = once(child, "close").then(
     ([code]) => {
-      if (code !== 0) throw new DavitError("unavailable", `cannot copy the files: ${errorOutput.trim()}`);
+      if (code !== 0) throw new DavitError("storage_failed", `cannot copy the files: ${errorOutput.trim()}`);
     },
     (cause: unknown) => {
-      throw new DavitError("unavailable", `cannot run tar on this machine: ${reasonOf(cause)}`, {
+      throw new DavitError("preflight_failed", `cannot run tar on this machine: ${reasonOf(cause)}`, {
         hint: "install tar",
         cause,
       });

@@ -196,7 +196,9 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     const stack = await requireProject(this, flags);
     const client = await this.client();
     const stackVolumes = flags.volumes
-      ? (await client("GET /v1/volumes")).filter((volume) => volume.stack === stack && !volume.external)
+      ? (await client("GET /v1/volumes")).filter(
+          (volume) => volume.stack === stack && !volume.external && volume.isDeclaredExternal !== true,
+        )
       : [];
     const undeclaredVolumeNames = await findUndeclaredVolumes(this, flags, stackVolumes);
     const volumes = stackVolumes.filter(({ name }) => !undeclaredVolumeNames.includes(name));

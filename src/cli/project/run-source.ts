@@ -3,7 +3,7 @@
 // --deployed, it uses the deployed definition.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { shortReference } from "../../core/model/image.ts";
+import { normalizeImageName, shortReference } from "../../core/model/image.ts";
 import { createVolumeFinder, hasComposeFile, readCompose } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { buildImages } from "../stack/build.ts";
@@ -78,5 +78,6 @@ function nameAndTag(image: string): string {
  * before a registry's port.
  */
 function isSameName(first: string, second: string): boolean {
-  return nameAndTag(first).replaceAll(":", "-") === nameAndTag(second).replaceAll(":", "-");
+  const spellingOf = (image: string): string => normalizeImageName(nameAndTag(image)).replaceAll(":", "-");
+  return spellingOf(first) === spellingOf(second);
 }

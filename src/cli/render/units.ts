@@ -1,4 +1,4 @@
-// Formats durations, sizes, IDs and image names for display. Pure.
+// Formats durations, IDs and image names for display. Pure.
 
 import { shortReference } from "../../core/model/image.ts";
 
@@ -13,17 +13,6 @@ export function formatDuration(ms: number): string {
   if (seconds < 120) return `${seconds} s`;
   if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
   return seconds < 172_800 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} d`;
-}
-
-export function formatBytes(amount: number): string {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  let value = amount;
-  let unit = 0;
-  while (value >= 1_024 && unit < units.length - 1) {
-    value /= 1_024;
-    unit += 1;
-  }
-  return `${value >= 10 || unit === 0 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`;
 }
 
 /** The short form of an ID for tables. */

@@ -2,7 +2,7 @@
 
 import type { UsageMetrics, UsageView } from "../../contract/usage.ts";
 import { renderTable } from "./table.ts";
-import { formatBytes } from "./units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 
 export const USAGE_SORT_ORDERS = ["cpu", "memory", "network", "name"] as const;
 export type UsageLayout = { readonly sort: (typeof USAGE_SORT_ORDERS)[number]; readonly tasks: boolean };

@@ -367,6 +367,12 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
   async func(_flags, mode, ref) {
     const client = await this.client();
     const service = await client("POST /v1/services/{ref}/maintenance", { ref, body: { on: mode === "on" } });
+    if (service.laggingNodes !== undefined)
+      throw new DavitError(
+        "timeout",
+        `maintenance of ${service.name} is ${mode}, but not yet on ${service.laggingNodes.join(", ")}`,
+        { hint: "run the command again to wait longer. davit node ls shows the problems of nodes" },
+      );
     printResult(
       this,
       mode === "on" ? `${service.name} answers with its maintenance page` : `${service.name} answers requests again`,

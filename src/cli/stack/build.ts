@@ -7,6 +7,7 @@ import { listIfSupported } from "../../client/client.ts";
 import type { BuildSpec } from "../../compose/spec/build.ts";
 import type { ImageView } from "../../contract/images.ts";
 import type { ServiceView } from "../../contract/services.ts";
+import type { VersionView } from "../../contract/system.ts";
 import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import {
@@ -17,6 +18,7 @@ import {
   splitDigest,
 } from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
+import { matchesStack, otherStackError } from "../../core/model/stack-name.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
 
@@ -52,6 +54,7 @@ export async function buildImages(
 ): Promise<StackSpec> {
   if (builds.length === 0) return stack;
   const client = await context.client();
+  checkMayDeploy(await client("GET /v1/version"), stack.name);
   const storedImages = (await listIfSupported(client("GET /v1/images"))).filter(
     (image) => image.isCurrent && (image.stack ?? stack.name) === stack.name,
   );
@@ -99,6 +102,14 @@ export async function buildImages(
     return { ...service, template: { ...service.template, container: { ...container, image } } };
   });
   return { ...stack, services };
+}
+
+/** The coordinator would refuse only after the build, and after a push that has moved the image's tag in its registry. */
+function checkMayDeploy({ caller }: VersionView, stack: string): void {
+  if (caller?.stack === undefined || matchesStack(caller.stack, stack)) return;
+  throw otherStackError({ name: caller.name, stack: caller.stack }, stack, {
+    hint: "name the token's stack with --name, or use another token",
+  });
 }
 
 /** The names under which a build is pushed to registries. */

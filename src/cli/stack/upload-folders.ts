@@ -8,7 +8,7 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type PackedFolder, storedFoldersOf } from "../../core/model/stored-folder.ts";
 import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 

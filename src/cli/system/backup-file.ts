@@ -10,7 +10,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type ByteStream, decompressed, limited } from "../../images/streams.ts";
 import { tarEntries } from "../../images/tar-entries.ts";
 import type { UnpackedBackup } from "../../ports/restorer.ts";
-import { formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 
 /** Error codes of file systems that do not support hard links. */
 const NO_HARD_LINK_ERRORS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];

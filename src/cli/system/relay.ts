@@ -26,11 +26,16 @@ export const relay = buildCommand<{ readonly to: string }, [], CliContext>({
   },
   async func({ to }) {
     const { readStdinBytes, writeStdoutBytes, env } = this;
-    if (
-      readStdinBytes === undefined ||
-      writeStdoutBytes === undefined ||
-      (env["SSH_ORIGINAL_COMMAND"] ?? "") !== RELAY_COMMAND
-    )
+    // sshd sets this variable only for a key with a forced command, and only if the client asks for a command.
+    if (env["SSH_ORIGINAL_COMMAND"] === undefined)
+      throw new DavitError(
+        "forbidden",
+        `this SSH key lacks command="${RELAY_COMMAND}", or was used to ask for a shell`,
+        {
+          hint: `DAVIT_HOST=ssh+token://USER@HOST needs a key with restrict,command="${RELAY_COMMAND}" in authorized_keys. With root's ordinary key, use ssh://`,
+        },
+      );
+    if (readStdinBytes === undefined || writeStdoutBytes === undefined || env["SSH_ORIGINAL_COMMAND"] !== RELAY_COMMAND)
       throw new DavitError("forbidden", "this SSH key opens only the API of davit", {
         hint: "set DAVIT_HOST=ssh+token://USER@HOST, and DAVIT_TOKEN to your token",
       });

@@ -8,10 +8,15 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
-import { FIRST_PROTOCOL_WITH_EDGE_NODES, findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
+import {
+  FIRST_PROTOCOL_WITH_EDGE_NODES,
+  FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+  findUnsupportedFeature,
+} from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printTargetCluster, printInfo, printResult } from "../context.ts";
 import { isDetached, poll } from "../poll.ts";
+import { findVolumeProblems, volumeWarnings } from "../upgrade/back-volumes.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
   type CoordinatorInstallation,
@@ -221,6 +226,7 @@ async function downgradeCluster(
   const nodes = await listNodesIfReachable(context, installation);
   checkNoEdgeNodes(nodes, formats.protocol);
   await checkServicesSupported(context, nodes, formats.protocol);
+  await checkVolumesStaySafe(context, formats.protocol);
   // Skip disconnected agents that report no protocol: they already have the previous version.
   const steps = planNodes(nodes).filter(
     ({ method, node }) => method === "agent" || (method === "skip" && node.protocol !== undefined),
@@ -297,6 +303,13 @@ async function checkServicesSupported(
       return [{ where: name, message, hint: "change or remove the service first" }];
     }),
   );
+}
+
+async function checkVolumesStaySafe(context: CliContext, previousProtocol: number): Promise<void> {
+  if (previousProtocol >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) return;
+  const volumes = await (await context.client())("GET /v1/volumes").catch(() => undefined);
+  throwIfProblems(findVolumeProblems(volumes ?? []));
+  for (const warning of volumeWarnings(volumes)) printInfo(context, `warning: ${warning}`);
 }
 
 async function upgradeNodes(

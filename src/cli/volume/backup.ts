@@ -12,7 +12,8 @@ import { parseDuration } from "../durations.ts";
 import { waitForOperation } from "../poll.ts";
 import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
-import { formatAge, formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatAge } from "../render/units.ts";
 import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 
@@ -87,7 +88,10 @@ function sourceOf({
 function rethrowWithFromFlagHint(command: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
-    const hints = [error.hint, `for the backups of a removed volume: davit volume ${command} --from PLACE`];
+    const hints = [
+      error.hint,
+      `for the backups of a removed volume: davit volume ${command} --from PLACE, or deploy its stack again first, as a confined token must`,
+    ];
     throw new DavitError(error.code, error.message, { hint: hints.filter(Boolean).join("; "), cause: error });
   };
 }
@@ -148,6 +152,7 @@ type RestoreFlags = BackupWaitFlags &
     readonly node?: string;
     readonly yes: boolean;
     readonly deletePrevious: boolean;
+    readonly cancel: boolean;
   };
 
 /** davit volume restore VOLUME */
@@ -170,14 +175,16 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       node: { ...NODE_FLAG, brief: "node to restore it to (default: the volume's current node)" },
       ...SOURCE_FLAGS,
       deletePrevious: DELETE_PREVIOUS_FLAG,
+      cancel: { kind: "boolean", brief: "cancel the restore that is under way; Ctrl-C does not", default: false },
       yes: { kind: "boolean", brief: "do not ask", default: false },
       ...BACKUP_WAIT_FLAGS,
     },
     aliases: { y: "yes" },
   },
-  async func({ snapshot, node, yes, deletePrevious, ...flags }, ref) {
+  async func({ snapshot, node, yes, deletePrevious, cancel, ...flags }, ref) {
+    if (cancel) return await cancelRestore(this, ref);
     if (node !== undefined) await warnOfTarget(this, ref, node);
-    if ((snapshot ?? "latest") === "latest" && sourceOf(flags) === undefined) await warnOfNewestBackup(this, ref);
+    if ((snapshot ?? "latest") === "latest") await warnOfNewestBackup(this, ref, node, sourceOf(flags));
     if (
       !yes &&
       !(await askConfirmation(
@@ -197,12 +204,20 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     };
     const request = client("POST /v1/volumes/{ref}/restore", { ref, body });
     const requested = await (from === undefined ? request.catch(rethrowWithFromFlagHint(`restore ${ref}`)) : request);
-    if (!(await waitForRun(this, ref, requested, flags))) return;
+    if (!(await waitForRun(this, ref, requested, flags)))
+      return printInfo(this, `  to cancel it: davit volume restore ${ref} --cancel`);
     const volume = await client("GET /v1/volumes/{ref}", { ref });
     await printRestoredSnapshot(this, volume, requested.run?.since ?? "");
     await waitForTransfer(this, volume, flags);
   },
 });
+
+async function cancelRestore(context: CliContext, ref: string): Promise<void> {
+  const client = await context.client();
+  await client("DELETE /v1/volumes/{ref}/restore", { ref });
+  const { id } = await client("GET /v1/volumes/{ref}", { ref });
+  await printTransferOutcome(context, id, ["volume.restore_cancelled"]);
+}
 
 /** Names the backup that a restore will use, with its age if davit knows that. */
 async function describeBackup(
@@ -222,11 +237,48 @@ async function describeBackup(
   return `its newest backup, which is ${formatAge(backup.lastAt, context.nowMs())} old${origin}${loss}`;
 }
 
-/** Repeats the warnings of the newest backup. If it was made after a loss of data, they name the backup to restore. */
-async function warnOfNewestBackup(context: CliContext, ref: string): Promise<void> {
+/**
+ * Repeats the warnings of the newest backup. If it was made after a loss of data, they name the backup to restore. Also
+ * warns of newer snapshots that are incomplete.
+ */
+async function warnOfNewestBackup(
+  context: CliContext,
+  ref: string,
+  node: string | undefined,
+  from: BackupSourceRequest | undefined,
+): Promise<void> {
   const client = await context.client();
+  const nodeField = node === undefined ? {} : { node };
+  if (from !== undefined) {
+    const body = { from, ...nodeField };
+    // The request for the restore reads this repository too, and reports any error.
+    return warnOfSkippedSnapshot(
+      context,
+      await client("POST /v1/volumes/{ref}/snapshots/search", { ref, body }).catch(() => []),
+    );
+  }
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
   for (const warning of backup?.warnings ?? []) printInfo(context, `warning about the newest backup: ${warning}`);
+  const hasFailed = backup?.failures?.some(({ kind }) => kind === "backup") === true;
+  // A listing can take long, and after a successful backup it would show nothing newer.
+  if (backup?.lastAt !== undefined && backup.run?.kind !== "backup" && !hasFailed) return;
+  const snapshots = await client("GET /v1/volumes/{ref}/snapshots", { ref, ...nodeField }).catch(() => undefined);
+  if (snapshots !== undefined) warnOfSkippedSnapshot(context, snapshots);
+  else if (hasFailed)
+    printInfo(
+      context,
+      `warning: a failed backup may have left newer data, which is restored only with --snapshot: see davit volume snapshots ${ref}`,
+    );
+}
+
+/** If all snapshots are incomplete, the restore fails with its own advice. */
+function warnOfSkippedSnapshot(context: CliContext, snapshots: readonly SnapshotView[]): void {
+  const newest = snapshots.at(-1);
+  if (newest?.isIncomplete !== true || snapshots.every(({ isIncomplete }) => isIncomplete === true)) return;
+  printInfo(
+    context,
+    `warning: the restore skips the newer backup ${newest.id} (${formatAge(newest.at, context.nowMs())} old), which is marked as incomplete. If only its 'after' command failed, it has all files. To restore that one, run this command with --snapshot ${newest.id}`,
+  );
 }
 
 /**
@@ -327,7 +379,7 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
     id,
     at.replace(/\.\d+Z$/, "Z"),
     bytes === undefined ? "-" : formatBytes(bytes),
-    `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}${isKept === true ? " (of earlier data: keep does not remove it)" : ""}`,
+    `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}${isKept === true ? " (may be of earlier data: keep does not remove it)" : ""}`,
   ]);
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
 }
@@ -386,7 +438,7 @@ async function waitForRun(
   const advice = indicatesRepositoryDamage(failure.message)
     ? { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` }
     : {};
-  throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`, advice);
+  throw new DavitError("storage_failed", `${failure.kind} of ${ref}: ${failure.message}`, advice);
 }
 
 /** Whether a later request for a backup has taken the place of the requested backup, so that its result counts for both. */

@@ -20,7 +20,8 @@ import {
 import { waitForOperation } from "../poll.ts";
 import { variadicRefArgument, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { formatAge, formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatAge } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
 import {
@@ -32,7 +33,8 @@ import {
   selectForPrune,
   sizeWarning,
 } from "./prune-selection.ts";
-import { readPruneInput } from "./prune-input.ts";
+import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
+import { readPruneInput, resolveNames } from "./prune-input.ts";
 import { volumeUse } from "./use.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
 
@@ -141,11 +143,23 @@ function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: nu
 }
 
 /** Returns the warnings for a volume. If `hold` is set, davit starts no new tasks that use the volume. */
-function renderWarnings({ name, hold, isMissing, nodes, noCopyReason, copy }: VolumeView): readonly string[] {
+function renderWarnings({
+  name,
+  hold,
+  isMissing,
+  nodes,
+  noCopyReason,
+  copy,
+  otherDataOn = [],
+}: VolumeView): readonly string[] {
   const copyState = copy === undefined ? "has no second copy" : `cannot use its second copy on ${copy.node}`;
   return [
     ...(hold === undefined ? [] : [`davit starts no new tasks with volume ${name}: ${hold.reason}\n  ${hold.hint}`]),
     ...(isMissing === true ? [`${name} is gone from ${nodes.join()}: davit status shows how to get it back`] : []),
+    ...otherDataOn.map(
+      (node) =>
+        `${node} has other data in a Docker volume ${name}, which davit leaves alone. To use it instead: davit volume use ${name} --node ${node}`,
+    ),
     ...(noCopyReason === undefined ? [] : [`${name} ${copyState}: ${noCopyReason}`]),
   ];
 }
@@ -193,7 +207,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   docs: {
     brief: "remove volumes that no service uses, and delete their data",
     fullDescription:
-      "Deletes the data on all nodes. If a node is down, its data is deleted when it is back. The data of external volumes always stays.",
+      "Deletes the data on all nodes. If a node is down, its data is deleted when it is back. The data of an external volume stays, unless a stack has created that volume.",
   },
   parameters: {
     positional: variadicRefArgument("VOLUME", "names or IDs", completeVolumeNames),
@@ -210,6 +224,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   async func({ keepData, detach, timeout }, ...refs) {
     const client = await this.client();
     const removedNames = new Set<string>();
+    const earlier = keepData || detach ? [] : await cancelledDeletions(this);
     for (const ref of refs) {
       const { id, name, external } = await client("GET /v1/volumes/{ref}", { ref });
       const keepsData = keepData || external;
@@ -217,7 +232,9 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
       printResult(this, `removed volume ${name}${keepsData ? "; its data stays" : ""}`);
       removedNames.add(name);
     }
-    if (!keepData && !detach) await waitForDeletions(this, ({ volume }) => removedNames.has(volume), timeout);
+    if (keepData || detach) return;
+    await waitForDeletions(this, ({ volume }) => removedNames.has(volume), timeout);
+    await checkNoneCancelled(this, removedNames, earlier.at(-1)?.seq);
   },
 });
 
@@ -251,8 +268,7 @@ const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
   },
   async func({ all, force, yes, detach, timeout }, ...refs) {
     const client = await this.client();
-    const named = await Promise.all(refs.map((ref) => client("GET /v1/volumes/{ref}", { ref })));
-    const options = { all, force, names: named.flatMap(({ name, replicas = [] }) => [name, ...replicas]) };
+    const options = { all, force, names: await resolveNames(this, refs) };
     const pruneInput = await readPruneInput(this);
     const selection = selectForPrune(pruneInput, options);
     const { unused, withStaleData, notes } = selection;
@@ -269,10 +285,15 @@ const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
       throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
         hint: "run the command again",
       });
-    for (const { id } of withStaleData) await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id });
+    const earlier = detach ? [] : await cancelledDeletions(this);
+    for (const { id, oldOn = [], keepsOtherCopies } of withStaleData)
+      for (const query of keepsOtherCopies === true ? oldOn.map((node) => ({ node })) : [{}])
+        await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id, ...query });
     for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
     const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
-    if (!detach) await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
+    if (detach) return;
+    await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
+    await checkNoneCancelled(this, names, earlier.at(-1)?.seq);
   },
 });
 
@@ -356,7 +377,9 @@ async function abandonData(this: CliContext, { node }: { readonly node?: string 
   const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
   const volume = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
   const { name } = volume;
-  const replacedCopyNode = node === undefined ? volume.transfer?.to : undefined;
+  // A transfer from before the command is about to end, and has nothing to do with the empty volume.
+  const isNewTransfer = volume.transfer?.to !== before.transfer?.to || volume.transfer?.from !== before.transfer?.from;
+  const replacedCopyNode = node === undefined && isNewTransfer ? volume.transfer?.to : undefined;
   if (before.copy?.at !== undefined && before.copy.node !== (node ?? replacedCopyNode))
     printInfo(
       this,
@@ -450,6 +473,20 @@ export async function waitForDeletions(
   for (const line of renderDeletions(remainingDeletions ?? [])) printInfo(context, line);
 }
 
+/** Volumes that are copied together have second copies of the same moment, and are promoted together. */
+async function warnOfVolumesCopiedTogether(context: CliContext, volume: VolumeView): Promise<void> {
+  const client = await context.client();
+  const keyOf = ({ nodes, copy }: VolumeView): string => JSON.stringify([nodes, copy?.node, copy?.at]);
+  const others = (await client("GET /v1/volumes")).filter(
+    (other) => other.id !== volume.id && other.isMissing !== true && keyOf(other) === keyOf(volume),
+  );
+  for (const { name, nodes } of others)
+    printInfo(
+      context,
+      `warning: ${name} goes back to its second copy too, and its newer data stays as an old copy. To bring that back while its node answers: davit volume export ${name} --node ${nodes[0] ?? "NODE"} > old.tar, then davit volume import ${name} < old.tar`,
+    );
+}
+
 /** davit volume promote VOLUME: starts the volume's services from its replica, the second copy on another node. */
 const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliContext>({
   docs: {
@@ -466,24 +503,30 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
     const client = await this.client();
     const before = await client("GET /v1/volumes/{ref}", { ref });
     const { id, name, copy: replica, nodes, removedNodes = [], isMissing, backup, transfer, emptyOn } = before;
-    if (replica?.at !== undefined) {
+    // On hold, `nodes` need not have the newest data, and the coordinator refuses the promotion.
+    if (replica?.at !== undefined && before.hold === undefined) {
       const age = formatAge(replica.at, this.nowMs());
       const source = [...nodes, ...removedNodes].join() || "the node that had the data";
       printInfo(
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
+      await warnOfVolumesCopiedTogether(this, before);
       if (replica.isOfEarlierData === true)
         printInfo(this, "warning: that copy is from before the last import or restore, so it has none of that data");
       if (emptyOn?.includes(replica.node) === true)
         printInfo(this, `warning: that copy is EMPTY, because ${name} had no files when it was made`);
       for (const warning of newerOldCopyWarnings(before, replica.at, "the second copy"))
         printInfo(this, `warning: ${warning}`);
-      if (backup?.lastAt !== undefined && backup.lastAt > replica.at)
+      if (backup?.lastAt !== undefined && backup.lastAt > replica.at) {
+        const isReady = (await client("GET /v1/nodes")).some(
+          (node) => node.name === replica.node && node.presence === "ready",
+        );
         printInfo(
           this,
-          `warning: the last backup is ${formatAge(backup.lastAt, this.nowMs())} old, so it may have some of those writes. To use it instead: davit volume restore ${name} --node ${replica.node}`,
+          `warning: the last backup is ${formatAge(backup.lastAt, this.nowMs())} old, so it may have some of those writes. To use it instead: davit volume restore ${name} --node ${isReady ? replica.node : "NODE"}`,
         );
+      }
       if (transfer?.from !== undefined && isMissing !== true)
         printInfo(
           this,

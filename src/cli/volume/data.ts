@@ -150,6 +150,7 @@ async function checkArchiveFile(context: CliContext, ref: string): Promise<numbe
     `cannot import ${ref}`,
     decompressed(file),
     (_contents, diskBytes) => (neededBytes = diskBytes),
+    { checksHardLinks: true },
   );
   try {
     while ((await chunks.next()).done !== true);
@@ -295,7 +296,7 @@ export async function waitForServicesOf(context: CliContext, id: string, flags: 
 type TransferView = NonNullable<VolumeView["transfer"]>;
 
 function timeoutError(name: string, { from, message }: TransferView, timeoutMs: number): DavitError {
-  const subject = `the ${from === undefined ? "import" : "move"} of ${name}`;
+  const subject = `the ${from === undefined ? "replacement" : "move"} of ${name}`;
   const cancelHint = from === undefined ? "" : `. To cancel it: davit volume move ${name} ${from}`;
   const hint = `it continues in the background; davit volume ls shows its state${cancelHint}`;
   const reason = message === undefined ? "" : `; the last try failed: ${message}`;
@@ -313,7 +314,7 @@ function describeTransfer({ name, services = [], transfer }: VolumeView, inactiv
   const status =
     transfer?.isHeld === true
       ? `${name}: ${serviceList === "" ? "waiting" : `${serviceList} stopped`} until the data is in place ${route}`
-      : `${name}: copying ${route}${serviceList === "" ? "" : ` while ${serviceList} runs`}`;
+      : `${name}: ${transfer?.from === undefined ? "the new data is ready" : "copying"} ${route}${serviceList === "" ? "" : ` while ${serviceList} runs`}`;
   const delay = waitsFor.length === 0 ? "" : `; waiting for the end of ${waitsFor.join(", ")}`;
   return `${status}${delay}${transfer?.message === undefined ? "" : `; the last try failed: ${transfer.message}`}`;
 }

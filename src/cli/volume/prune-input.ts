@@ -11,3 +11,17 @@ export async function readPruneInput(context: CliContext): Promise<PruneInput> {
   const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
   return { volumes, sizes, nodes, nowMs: context.nowMs() };
 }
+
+/** Returns the names of these volumes and their replicas' volumes. A removed volume counts while its replaced data exists. */
+export async function resolveNames(context: CliContext, refs: readonly string[]): Promise<readonly string[]> {
+  if (refs.length === 0) return [];
+  const client = await context.client();
+  const volumes = await client("GET /v1/volumes");
+  const namesOf = async (ref: string): Promise<readonly string[]> => {
+    if (volumes.some(({ replaced }) => replaced?.volume === ref) && !volumes.some(({ name }) => name === ref))
+      return [ref];
+    const { name, replicas = [] } = await client("GET /v1/volumes/{ref}", { ref });
+    return [name, ...replicas];
+  };
+  return (await Promise.all(refs.map(namesOf))).flat();
+}

@@ -6,7 +6,7 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import { KEPT_COPY_WARNING_MS } from "../../core/problems/volumes.ts";
-import { formatBytes } from "../render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 
 export type PruneInput = {
   readonly volumes: readonly VolumeView[];
@@ -18,8 +18,8 @@ export type PruneInput = {
 export type PruneSelection = {
   /** The volumes that are deleted entirely. */
   readonly unused: readonly VolumeView[];
-  /** The volumes that lose only their outdated copies. */
-  readonly withStaleData: readonly VolumeView[];
+  /** The volumes that lose only their outdated copies. With `keepsOtherCopies`, `oldOn` lists only those that go. */
+  readonly withStaleData: readonly (VolumeView & { readonly keepsOtherCopies?: true })[];
   /** Explains which old data stays. */
   readonly notes: readonly string[];
 };
@@ -43,29 +43,30 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
         (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
     );
   const inDoubt = withoutServices.filter(
-    ({ replaced, mayHaveUnknownServices }) => needsName && replaced === undefined && mayHaveUnknownServices === true,
+    (volume) =>
+      (volume.isDeclaredExternal === true ? names.length === 0 : needsName) && stillNeededNote(volume) !== undefined,
   );
   const candidates = withoutServices.filter((volume) => !inDoubt.includes(volume));
   const remaining = input.volumes.filter((volume) => !candidates.includes(volume));
   const lastCopyReason = (volume: VolumeView): string | undefined =>
     unavailableDataReason(input, volume) ?? (force ? undefined : emptiedDataReason(input, volume));
-  const notes = new Set(inDoubt.map(unknownServicesNote));
+  const notes = new Set(inDoubt.flatMap((volume) => stillNeededNote(volume) ?? []));
   const isKept = (name: string, reason: string | undefined): boolean => {
     if (reason !== undefined) notes.add(`keeping the old data of ${name}: ${reason}`);
     return reason !== undefined;
   };
 
   const withOldCopies = remaining.filter((volume) => volume.oldOn !== undefined);
-  const keptCopies = withOldCopies.filter((volume) => {
-    const reason = lastCopyReason(volume) ?? (needsName ? copyWithOwnWritesReason(input, volume) : undefined);
-    return isConsidered(volume) ? isKept(volume.name, reason) : reason !== undefined;
+  const keptCopies = withOldCopies.flatMap((volume) => {
+    const reasonForAll = lastCopyReason(volume);
+    const reason = reasonForAll ?? (needsName ? copyWithOwnWritesReason(input, volume) : undefined);
+    if (!(isConsidered(volume) ? isKept(volume.name, reason) : reason !== undefined)) return [];
+    return reasonForAll === undefined ? { ...volume, oldOn: nodesWithOwnWrites(input, volume) } : volume;
   });
-  const withStaleData = withOldCopies.filter(
-    (volume) =>
-      isConsidered(volume) &&
-      !keptCopies.includes(volume) &&
-      !isKept(volume.name, neededByServiceReason(volume, keptCopies)),
-  );
+  const withStaleData = withOldCopies
+    .filter(isConsidered)
+    .flatMap((volume) => withoutKeptCopies(volume, keptCopies))
+    .filter((volume) => !isKept(volume.name, neededByServiceReason(volume, keptCopies)));
   const unused = candidates.filter(({ name, replaced }) => {
     if (replaced === undefined) return true;
     const original = remaining.find((volume) => volume.name === replaced.volume);
@@ -84,8 +85,32 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
   return { unused, withStaleData: [...withStaleData, ...forgottenWithoutCopies], notes: [...notes] };
 }
 
-function unknownServicesNote({ name }: VolumeView): string {
-  return `keeping ${name}: davit has found it on a host, or the coordinator was restored, so a stack that is not deployed yet may need it\n  to delete it: davit volume rm ${name}`;
+function withoutKeptCopies(volume: VolumeView, keptCopies: readonly VolumeView[]): PruneSelection["withStaleData"] {
+  const keptOn = keptCopies.find(({ name }) => name === volume.name)?.oldOn;
+  if (keptOn === undefined) return [volume];
+  const oldOn = volume.oldOn?.filter((node) => !keptOn.includes(node)) ?? [];
+  return oldOn.length === 0 ? [] : [{ ...volume, oldOn, keepsOtherCopies: true }];
+}
+
+/** Returns a note if a service may need the volume, although none mounts it. */
+function stillNeededNote({
+  name,
+  replaced,
+  formerServices,
+  mayHaveUnknownServices,
+  isDeclaredExternal,
+}: VolumeView): string | undefined {
+  const note = (reason: string): string => `keeping ${name}: ${reason}\n  to delete it: davit volume rm ${name}`;
+  if (isDeclaredExternal === true) return note("its stack has declared it as external");
+  if (formerServices !== undefined)
+    return note(
+      `${formerServices.join(", ")} used it until a deployment or a rollback, so it may have writes that exist nowhere else`,
+    );
+  return replaced === undefined && mayHaveUnknownServices === true
+    ? note(
+        "davit has found it on a host, or the coordinator was restored, so a stack that is not deployed yet may need it",
+      )
+    : undefined;
 }
 
 /** Returns the nodes whose old copy may have writes that the current data lacks. */
@@ -159,7 +184,7 @@ function emptiedDataReason(input: PruneInput, volume: VolumeView): string | unde
     volume.nodes.length === 0 && "it has no current data",
     volume.isForgotten === true &&
       "it may have started empty after davit volume forget, davit volume rm --keep-data or davit node rm --volumes",
-    hasKeptCopy && "it has lost most of its data during the last day",
+    hasKeptCopy && "during the last day it has lost most of its data, or its second copy was changed by hand",
     describeShrinkage(input, volume.name, Math.max(0, ...oldSizes.map((size) => size.bytes ?? 0))) ?? false,
     unmeasuredNodes.length > 0 &&
       `davit cannot measure and compare the data on ${[...new Set(unmeasuredNodes)].join(", ")}`,

@@ -3,14 +3,11 @@
 // that is accepted but cannot work. Pure.
 
 import { isIP } from "node:net";
+import { isSignal } from "../../core/model/signal.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { readSortedUniqueList, readNonEmptyText } from "./fields.ts";
 import type { ComposeReader } from "./reader.ts";
 
-const SIGNALS =
-  "HUP INT QUIT ILL TRAP ABRT IOT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO POLL PWR SYS RTMIN RTMAX"
-    .split(" ")
-    .map((name) => `SIG${name}`);
 /** The capabilities of Linux 5.9. A newer engine may support more. */
 const CAPABILITIES =
   "ALL AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID SYSLOG SYS_ADMIN SYS_BOOT SYS_CHROOT SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG WAKE_ALARM".split(
@@ -21,13 +18,9 @@ const MIN_MEMORY_BYTES = 6 * 1024 * 1024;
 /** The longest hostname that Linux accepts. */
 const MAX_HOSTNAME_BYTES = 64;
 
-/** Accepts a signal name, with or without SIG, or a number. */
 export function readStopSignal(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
   const text = readNonEmptyText(reader, node, path);
-  if (text === undefined || (/^[+-]?\d+$/.test(text) && Number(text) !== 0)) return text;
-  const name = `SIG${text.toUpperCase().replace(/^SIG/, "")}`;
-  const baseName = name.replace(/(?<=RTMIN)\+([1-9]|1[0-5])$|(?<=RTMAX)-([1-9]|1[0-4])$/, "");
-  if (SIGNALS.includes(baseName)) return text;
+  if (text === undefined || isSignal(text)) return text;
   return reader.reportProblem(node.at, path, `'${text}' is not a signal, such as SIGTERM or 15`);
 }
 

@@ -114,7 +114,12 @@ export class ComposeReader {
     if (text === undefined || node === undefined) return undefined;
     const digits = /^0o?([0-7]{1,4})$/.exec(text)?.[1];
     if (digits !== undefined) return Number.parseInt(digits, 8);
-    const hint = /^[0-7]{3,4}$/.test(text) ? `: write 0${text}` : "";
+    // JSON has no octal numbers, so generated files have 256 for 0400.
+    const spellings = [
+      ...(/^[0-7]{3,4}$/.test(text) ? [`0${text}`] : []),
+      ...(/^\d+$/.test(text) && Number(text) <= 0o777 ? [`0${Number(text).toString(8)} if the number is decimal`] : []),
+    ];
+    const hint = spellings.length === 0 ? "" : `: write ${spellings.join(", or ")}`;
     return this.reportProblem(node.at, path, `'${text}' is not a mode in octal, such as 0444${hint}`);
   }
 

@@ -46,6 +46,9 @@ export type Project = {
   readonly variables: Variables;
 };
 
+/** The paths of the files that include a file, directly or indirectly. Files that are merged form one level. */
+type IncludeStack = readonly (readonly string[])[];
+
 export class ComposeTreeAssembler {
   readonly #keys: KnownKeys<KeyRow>;
   readonly #read: ReadFile;
@@ -69,9 +72,8 @@ export class ComposeTreeAssembler {
 
   /**
    * Merges the files into one tree and resolves `extends` and `include`. Returns undefined if no file could be read.
-   * `includeStack` holds the paths of the files that include these files, directly or indirectly.
    */
-  assemble(files: readonly SourceFile[], project: Project, includeStack: readonly string[] = []): MapNode | undefined {
+  assemble(files: readonly SourceFile[], project: Project, includeStack: IncludeStack = []): MapNode | undefined {
     let merged: MapNode | undefined;
     for (const file of files) {
       const root = this.#interpolatedTree(file, project);
@@ -84,10 +86,7 @@ export class ComposeTreeAssembler {
       merged = next.kind === "map" ? next : merged;
     }
     if (merged === undefined) return undefined;
-    const included = this.#resolveIncludes(merged, project, [
-      ...includeStack,
-      ...files.flatMap(({ path }) => path ?? []),
-    ]);
+    const included = this.#resolveIncludes(merged, project, [...includeStack, files.flatMap(({ path }) => path ?? [])]);
     if (includeStack.length === 0) this.#checkSize(included);
     return included;
   }
@@ -172,7 +171,7 @@ export class ComposeTreeAssembler {
     return { name, path, text: content.text };
   }
 
-  #resolveIncludes(root: MapNode, project: Project, includeStack: readonly string[]): MapNode {
+  #resolveIncludes(root: MapNode, project: Project, includeStack: IncludeStack): MapNode {
     const node = nonNull(get(root, "include"));
     let merged = withoutEntry(root, "include");
     if (node === undefined) return merged;
@@ -187,18 +186,13 @@ export class ComposeTreeAssembler {
     return merged;
   }
 
-  #loadInclude(
-    item: ComposeNode,
-    keyPath: string,
-    project: Project,
-    includeStack: readonly string[],
-  ): MapNode | undefined {
+  #loadInclude(item: ComposeNode, keyPath: string, project: Project, includeStack: IncludeStack): MapNode | undefined {
     const { home, names, directory: explicitDirectory, envFiles } = this.#readInclude(item, keyPath, project);
     const paths = names.map((name) => absolutePath(name, project.directory, home));
     const remote = names.find(isRemote);
     if (remote !== undefined)
       return this.#report(item.at, keyPath, `'${remote}' is remote: download it and use the path of the local file`);
-    const circularPath = paths.find((path) => includeStack.includes(path));
+    const circularPath = paths.find((path) => includeStack.some((level) => level.includes(path)));
     if (circularPath !== undefined)
       return this.#report(
         item.at,

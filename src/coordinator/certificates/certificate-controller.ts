@@ -4,6 +4,7 @@
 
 import {
   classifyCertificate,
+  type FailureText,
   recordCertificateFailure,
   removeCertificateRecords,
   recordIssuedCertificate,
@@ -183,7 +184,7 @@ export class CertificateController extends Controller {
       currentCertificate?.source === "acme" && currentCertificate.encryptedPem !== undefined
         ? { replacedCertificatePem: decrypt(currentCertificate.encryptedPem) }
         : {};
-    let nodeProblemsSuffix = "";
+    let nodeProblems: readonly FailureText[] = [];
     try {
       const keyPem = factory.newKey();
       const chainPem = await issuer.issue({
@@ -199,7 +200,7 @@ export class CertificateController extends Controller {
           },
         },
         publishChallenge: async (response) => {
-          nodeProblemsSuffix = await this.#publishChallenge(requiredCertificate, response, cleanups);
+          nodeProblems = await this.#publishChallenge(requiredCertificate, response, cleanups);
         },
       });
       const encrypted: EncryptedCertificate = {
@@ -209,11 +210,12 @@ export class CertificateController extends Controller {
       await queue.commit((state) => recordIssuedCertificate(state, requiredCertificate, encrypted));
       log.info("a certificate was issued", { host: requiredCertificate.name });
     } catch (error) {
-      const reason = `${reasonOf(error)}${nodeProblemsSuffix}`;
+      const reason = [reasonOf(error), ...nodeProblems.map(({ full }) => full)].join("; ");
+      const brief = [reasonOf(error), ...nodeProblems.map((problem) => problem.brief)].join("; ");
       log.warn("cannot obtain a certificate", { host: requiredCertificate.name, reason });
       const waitMs = error instanceof IssueRefusedError ? error.retryAfterMs : undefined;
       await queue.commit((state) =>
-        recordCertificateFailure(state, requiredCertificate, reason, clock.nowMs(), waitMs),
+        recordCertificateFailure(state, requiredCertificate, { full: reason, brief }, clock.nowMs(), waitMs),
       );
     } finally {
       for (const cleanup of cleanups)
@@ -224,27 +226,30 @@ export class CertificateController extends Controller {
   }
 
   /**
-   * Publishes the challenge response and resolves when the ACME server can validate it. Returns a description of the
-   * nodes' problems. The caller appends that text to the error message if the order fails.
+   * Publishes the challenge response and resolves when the ACME server can validate it. Returns the
+   * nodes' problems. The caller appends them to the error message if the order fails.
    */
   async #publishChallenge(
     requiredCertificate: RequiredCertificate,
     response: ChallengeResponse,
     cleanups: (() => Promise<void>)[],
-  ): Promise<string> {
+  ): Promise<readonly FailureText[]> {
     const { queue, clock } = this.context;
     const { laggingNodes, networkErrors, dnsHook } = this.#input;
     if (response.kind === "dns") {
       cleanups.push(async () => dnsHook?.("cleanup", response.name, response.value));
       await dnsHook?.("present", response.name, response.value);
-      return "";
+      return [];
     }
     const { revision } = await queue.commit((state) => recordChallenge(state, requiredCertificate, response));
     const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
     while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
     const laggingMessages = laggingNodes(revision).map((node) => `${node} has not applied the challenge response`);
-    const errorMessages = [...networkErrors()].map(([node, reason]) => `on ${node}: ${reason}`);
-    return [...laggingMessages, ...errorMessages].map((message) => `; ${message}`).join("");
+    const errors = [...networkErrors()].map(([node, reason]) => ({
+      full: `on ${node}: ${reason}`,
+      brief: `${node} reports a network problem`,
+    }));
+    return [...laggingMessages.map((message) => ({ full: message, brief: message })), ...errors];
   }
 }
 

@@ -39,6 +39,7 @@ export class AssignmentSender {
   /** The version that the agent last confirmed. */
   #confirmedVersion: DocumentVersion | undefined;
   #unconfirmedBytes = 0;
+  #isInFlight = false;
   /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
   #hasUnsentChanges = false;
   #problems: readonly string[] = [];
@@ -61,6 +62,11 @@ export class AssignmentSender {
    */
   get targetVersion(): DocumentVersion | undefined {
     return this.#targetVersion;
+  }
+
+  /** True until the agent has confirmed the last frame. */
+  get isInFlight(): boolean {
+    return this.#isInFlight;
   }
 
   /** One error message for each service whose tasks are too large to send. */
@@ -98,6 +104,7 @@ export class AssignmentSender {
     this.#sentVersion = sentVersion;
     this.#hasUnsentChanges = !isLast;
     this.#unconfirmedBytes += bytes;
+    this.#isInFlight = true;
   }
 
   /**
@@ -109,6 +116,7 @@ export class AssignmentSender {
     this.#confirmedVersion = received;
     if (this.#sentVersion === undefined || compareDocumentVersions(received, this.#sentVersion) < 0) return;
     this.#unconfirmedBytes = 0;
+    this.#isInFlight = false;
     if (this.#hasUnsentChanges) this.sendChanges();
   }
 

@@ -26,6 +26,7 @@ import {
   buildIngressSection,
   ingressSectionKey,
 } from "../../core/routes/ingress-routes.ts";
+import { buildMissingServiceSections } from "../../core/routes/missing-service-routes.ts";
 import { buildServiceSection, serviceSectionKey } from "../../core/routes/service-routes.ts";
 import { sharesOfSite } from "../../core/routes/site-routes.ts";
 import type { Hasher } from "../../ports/hasher.ts";
@@ -46,6 +47,7 @@ export class RoutesBuilder {
   readonly #log: Log | undefined;
   /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #oversizedIngressErrors = new Map<string, string>();
+  #missingServiceKeys: readonly string[] = [];
   #dashboardHost: string | undefined;
   #confinementKey: string;
   #isDashboardDirty = true;
@@ -119,6 +121,7 @@ export class RoutesBuilder {
     if (this.#isMeshDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
     if (this.#isDashboardDirty) updates.push(this.#dashboardSection(state));
     if (this.#areNetworksDirty) updates.push(...this.#networkSections(state));
+    if (this.#isMeshDirty || this.#dirtyServices.size > 0) updates.push(...this.#missingServiceSections(state));
     for (const id of this.#dirtyServices) {
       const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
       updates.push([serviceSectionKey(id), buildServiceSection(state, asId(id), tasks)]);
@@ -146,7 +149,8 @@ export class RoutesBuilder {
   /** Confined tokens and grants decide which networks a task of an earlier version is in. */
   #trackConfinement(state: State): void {
     const key = confinementKeyOf(state);
-    if (key !== this.#confinementKey) for (const id of this.#tasksByService.keys()) this.#dirtyServices.add(id);
+    if (key !== this.#confinementKey)
+      for (const id of [...state.service.keys(), ...this.#tasksByService.keys()]) this.#dirtyServices.add(id);
     this.#confinementKey = key;
   }
 
@@ -223,6 +227,13 @@ export class RoutesBuilder {
     return [...updates, [CHALLENGE_SECTION_KEY, buildChallengeSection(state.certificate.values())]];
   }
 
+  #missingServiceSections(state: State): [string, RoutesSection | undefined][] {
+    const byKey = new Map(buildMissingServiceSections(state).map((one) => [serviceSectionKey(one.serviceId), one]));
+    const keys = new Set([...this.#missingServiceKeys, ...byKey.keys()]);
+    this.#missingServiceKeys = [...byKey.keys()];
+    return [...keys].map((key) => [key, byKey.get(key)]);
+  }
+
   #networkSections(state: State): [string, RoutesSection | undefined][] {
     const networksByKey = new Map(
       [...state.network.values()].map((network) => [networkSectionKey(network.name), network]),
@@ -287,6 +298,6 @@ export class RoutesBuilder {
 }
 
 function confinementKeyOf({ cluster, userToken }: State): string {
-  const patterns = [...userToken.values()].flatMap(({ confined, stack }) => (confined ? [stack] : []));
+  const patterns = [...userToken.values()].flatMap(({ confined, stack, role }) => (confined ? [stack, role] : []));
   return JSON.stringify([patterns, [...cluster.values()].map(({ stackGrants }) => stackGrants)]);
 }

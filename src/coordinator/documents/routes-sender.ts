@@ -61,6 +61,11 @@ export class RoutesSender {
     return oldest === undefined ? 0 : this.#input.bootMs() - oldest.sentAtMs;
   }
 
+  /** True until the agent has confirmed the last update. */
+  get isInFlight(): boolean {
+    return this.#isInFlight;
+  }
+
   /** Returns the present routes for this agent. */
   snapshot(): RoutesSnapshot {
     return this.#input.snapshot();

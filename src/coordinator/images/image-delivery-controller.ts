@@ -4,10 +4,10 @@
 
 import { imageReferencesToKeep } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";
-import { isClusterImage } from "../../core/model/image.ts";
+import { isClusterImage, pushOf } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_STORED_IMAGES } from "../../core/protocol/image-calls.ts";
+import { FIRST_PROTOCOL_WITH_STORED_IMAGES, type PruneImagesRequest } from "../../core/protocol/image-calls.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -48,7 +48,8 @@ export class ImageDeliveryController extends Controller {
   protected override reconcile(): NextRunMs {
     const world = this.context.worldOf(this.context.queue.state);
     const references = [...imageReferencesToKeep(world.state)].sort();
-    const keepList = references.join(" ");
+    const request = { references, pushes: [...world.state.image.values()].map(pushOf) };
+    const keepList = JSON.stringify(request);
     const required = requiredImages(world.state);
     this.#usesStoredImages = references.length > 0;
     for (const node of world.state.node.values()) {
@@ -57,7 +58,7 @@ export class ImageDeliveryController extends Controller {
       for (const reference of required.get(node.id) ?? [])
         this.jobs.run(`${node.id} ${reference}`, () => this.#deliver(node, reference));
       if (this.#appliedKeepLists.get(node.id) !== keepList)
-        this.jobs.run(node.id, () => this.#pruneImages(node, references, keepList));
+        this.jobs.run(node.id, () => this.#pruneImages(node, request, keepList));
     }
     return required.size > 0 ? ANNOUNCE_INTERVAL_MS : IDLE_INTERVAL_MS;
   }
@@ -66,13 +67,15 @@ export class ImageDeliveryController extends Controller {
     const { queue, clock, log } = this.context;
     const { blobs, imageClient } = this.#input;
     try {
-      const image = [...queue.state.image.values()].find((stored) => stored.reference === reference);
+      const records = [...queue.state.image.values()].filter((stored) => stored.reference === reference);
+      const [image] = records;
       if (image === undefined || !(await hasAllBlobs(blobs, image))) {
         await imageClient.checkImage(node, { reference });
       } else {
         const { hasImage, knownLayers } = await imageClient.checkImage(node, {
           reference,
           layers: image.layers.map(({ digest }) => digest),
+          pushes: records.map(pushOf),
         });
         if (!hasImage) {
           const isNeeded = (): boolean => requiredImages(queue.state).get(node.id)?.has(reference) === true;
@@ -88,9 +91,9 @@ export class ImageDeliveryController extends Controller {
     }
   }
 
-  async #pruneImages(node: Node, references: readonly string[], keepList: string): Promise<Retry | undefined> {
+  async #pruneImages(node: Node, request: PruneImagesRequest, keepList: string): Promise<Retry | undefined> {
     try {
-      const { isDone } = await this.#input.imageClient.pruneImages(node, { references });
+      const { isDone } = await this.#input.imageClient.pruneImages(node, request);
       if (isDone) this.#appliedKeepLists.set(node.id, keepList);
       return isDone ? undefined : { reason: `${node.name} cannot remove an unused image yet` };
     } catch (error) {

@@ -111,13 +111,14 @@ export class SchedulerController extends Controller {
   }
 
   async #commitPlan(): Promise<RunResult> {
-    const { queue, clock } = this.context;
+    const { queue } = this.context;
     try {
       return (await queue.commit((state) => this.#planChanges(state))).result;
     } catch (error) {
       // The cache may reflect changes that were never committed.
       this.#upToDateServices.clear();
-      this.#wakeAtMs = clock.nowMs() + RETRY_MS;
+      // The steps stay due until a retry has saved them.
+      this.#wakeAtMs = Number.NEGATIVE_INFINITY;
       throw error;
     }
   }

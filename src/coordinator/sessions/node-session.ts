@@ -112,7 +112,7 @@ export class NodeSession {
   #routes: RoutesSender | undefined;
   #closeReason: string | undefined;
   #hasChangedAssignments = false;
-  /** When an edge node must have answered the updates that were sent since its last frame. */
+  /** When an edge node must have confirmed the updates that were sent to it. */
   #answerDueAtMs: number | undefined;
 
   private constructor(node: Node, stream: ControlStream, context: SessionContext) {
@@ -143,7 +143,10 @@ export class NodeSession {
       throw error;
     }
     reader.forwardTo(
-      (frame) => session.#receive(frame),
+      (frame) => {
+        session.#receive(frame);
+        session.#updateAnswerDeadline();
+      },
       (reason) => session.#markClosed(reason),
     );
     if (session.#closeReason !== undefined)
@@ -222,6 +225,14 @@ export class NodeSession {
     this.#stream.send(frame);
   }
 
+  /** Only a confirmation ends the wait. Other frames postpone the deadline: they also cross a link that works one way. */
+  #updateAnswerDeadline(): void {
+    if (this.#answerDueAtMs === undefined) return;
+    const isWaiting = this.#assignments?.isInFlight === true || this.#routes?.isInFlight === true;
+    const postponedMs = Math.max(this.#answerDueAtMs, this.#context.clock.bootMs() + EDGE_OVERDUE_MS);
+    this.#answerDueAtMs = isWaiting ? postponedMs : undefined;
+  }
+
   /** An agent confirms each update at once. So this shows a failed link long before an edge node's next heartbeat. */
   get isAnswerOverdue(): boolean {
     return this.#answerDueAtMs !== undefined && this.#context.clock.bootMs() >= this.#answerDueAtMs;
@@ -238,7 +249,6 @@ export class NodeSession {
   #receive(frame: AgentFrame): void {
     const { events } = this.#context;
     const { id } = this.node;
-    this.#answerDueAtMs = undefined;
     switch (frame.type) {
       case "heartbeat":
         return this.#handleHeartbeat(frame.seq);

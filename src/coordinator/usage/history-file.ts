@@ -2,10 +2,11 @@
 // and is not part of any backup. The file holds one line of JSON followed by the values of each time series. The file
 // is gzipped, so gzip's checksum detects corruption. A write replaces the file atomically by renaming.
 
-import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
+import { writeSynced } from "../../disk/write-synced.ts";
 import {
   emptyHistory,
   emptySeries,
@@ -43,7 +44,7 @@ export function createHistoryFile(dataDir: string): HistoryFile {
     },
     write: async (history) => {
       try {
-        await writeFile(`${path}.new`, await promisify(gzip)(encode(history)), { mode: 0o600, flush: true });
+        await writeSynced(`${path}.new`, await promisify(gzip)(encode(history)), 0o600);
         await rename(`${path}.new`, path);
       } finally {
         // Delete a partial file, because on a full disk the database needs the space.

@@ -5,8 +5,9 @@
 import { posix } from "node:path";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { FailedBackups } from "../../core/model/volume-backup.ts";
+import type { FailedBackups, VolumeBackup } from "../../core/model/volume-backup.ts";
 import type {
+  BackupFolderResponse,
   RepositoryAccess,
   RepositoryLocation,
   ResticInput,
@@ -28,6 +29,8 @@ const DELETED_FOLDERS: readonly (readonly [folder: string, deleter: string])[] =
   ["/var/tmp", "the host's cleanup of temporary files"],
 ];
 
+type LastBackup = NonNullable<VolumeBackup["lastBackup"]>;
+
 /** The backups of a volume in a repository, and the node that runs restic. */
 export type BackupTarget = {
   readonly node: Node;
@@ -38,15 +41,21 @@ export type BackupTarget = {
   readonly repository: BackupRepository;
   /** The node that holds the repository, if it is on a node. */
   readonly repositoryNode?: Node | undefined;
+  /** For an SFTP server that is a node of the cluster: that node. Its agent need not be connected. */
+  readonly sftpNode?: Node | undefined;
   /** Environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
   /** The last backup that davit has made. `otherRepository` is set if it went to another repository than this one. */
   readonly lastBackup?:
-    | { readonly snapshot: string; readonly atMs: number; readonly otherRepository?: string | undefined }
+    | (Pick<LastBackup, "snapshot" | "atMs" | "seenSnapshots" | "mayBeOutdated"> & {
+        readonly otherRepository?: string | undefined;
+      })
     | undefined;
   readonly failedBackups?: FailedBackups;
   /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
   readonly hasOldAgent?: boolean;
+  /** Aborting this signal ends the running operation, and keeps further ones from starting. */
+  readonly signal?: AbortSignal;
 };
 
 export type RunRestic = <Name extends ResticOperation>(
@@ -98,18 +107,19 @@ export function createRepositoryClient(
     requireInstalled: (node) => requireRestic(shell(node), node.name),
     run: async <Name extends ResticOperation>(target: BackupTarget, name: Name, input: ResticInput<Name>) => {
       if (target.hasOldAgent === true) return await runOnOldAgent(target, name, input);
-      const { node, repositoryNode } = target;
+      const { node, repositoryNode, signal } = target;
       const access = repositoryAccessOf(target);
       const request = (peer?: PeerRoute): VolumeRequest<Name> => ({ access, input, peer }) as VolumeRequest<Name>;
       const result =
         access.location.kind !== "peer" || repositoryNode === undefined
-          ? operations.call(node, name, request())
+          ? operations.call(node, name, request(), { signal })
           : peerPipe(
               { node, start: (peer, options) => operations.stream(node, name, request(peer), options) },
               {
                 node: repositoryNode,
                 start: (listener, options) => operations.stream(repositoryNode, "serveSftp", { listener }, options),
               },
+              signal,
             );
       return await result;
     },
@@ -123,15 +133,20 @@ export function createRepositoryClient(
         await operations.call(repositoryNode, "storeRepository", { path: access.location.path, files });
       }
     },
-    unsafeFolderReason: async ({ node, sourceVolumeName, repository, repositoryNode = node, hasOldAgent }) => {
-      if (repository.kind === "s3" || repository.kind === "sftp") return undefined;
-      const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
-      if (hasOldAgent === true) return deletedFolderReason(request.path);
-      const { risk, realPath = request.path } = await operations.call(repositoryNode, "checkBackupFolder", request);
-      return risk ?? deletedFolderReason(request.path) ?? deletedFolderReason(realPath);
-    },
+    unsafeFolderReason: (target) => unsafeFolderReason(operations, target),
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
   };
+}
+
+async function unsafeFolderReason(operations: VolumeOperations, target: BackupTarget): Promise<string | undefined> {
+  const { node, sourceVolumeName, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
+  if (repository.kind === "s3" || (repository.kind === "sftp" && sftpNode === undefined)) return undefined;
+  const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
+  if (hasOldAgent === true) return deletedFolderReason(request.path);
+  const check = operations.call(sftpNode ?? repositoryNode, "checkBackupFolder", request);
+  const response = sftpNode === undefined ? check : check.catch((): BackupFolderResponse => ({}));
+  const { risk, realPath = request.path } = await response;
+  return risk ?? deletedFolderReason(request.path) ?? deletedFolderReason(realPath);
 }
 
 function deletedFolderReason(path: string): string | undefined {

@@ -2,11 +2,20 @@
 // backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
+import { foreignSnapshotWarning, newestForeignSnapshot, seenSnapshotIds } from "../../core/facts/foreign-snapshots.ts";
+import {
+  largerSnapshotWarning,
+  lastReviewedId,
+  newestSnapshotToProtect,
+  snapshotsSince,
+} from "../../core/facts/unrecorded-snapshots.ts";
 import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
   suggestsDataLoss,
   isSameSnapshot,
+  isWrongPassword,
+  WRONG_PASSWORD_ADVICE,
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -50,6 +59,12 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
 export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> & {
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
+  /** The newest snapshots that the repository had when it could last be listed. */
+  readonly seenSnapshots?: readonly string[];
+  /** Set if somebody else has written to the repository since the last backup. No backup was removed then. */
+  readonly foreignSnapshot?: Snapshot;
+  /** Set if a failed or interrupted backup may have data that the volume has lost. No backup was removed then. */
+  readonly largerSnapshot?: Snapshot;
   /** Set if the request's `secondPassword` opens the repository. */
   readonly hasSecondPassword?: true;
 };
@@ -66,14 +81,14 @@ export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
   ) => Promise<readonly Snapshot[]>;
   /**
    * Restores a snapshot into a temporary staging volume for `volume`. Resolves with the snapshot's ID once the data is
-   * on disk. With `mayDeletePrevious`, the volume's current files are deleted first if the disk cannot hold both them
-   * and the snapshot.
+   * on disk. If the disk cannot hold both the snapshot and the volume's current files, these are deleted first,
+   * provided that they still have `deletableFingerprint`.
    */
   readonly restore: (
     target: BackupTarget,
     volume: string,
     snapshot: string,
-    mayDeletePrevious?: boolean,
+    deletableFingerprint?: string,
   ) => Promise<string>;
   /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
   readonly verify: (target: BackupTarget) => Promise<VerifyResult>;
@@ -96,7 +111,9 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const risk = await client.unsafeFolderReason(target);
       if (risk !== undefined)
         throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Choose another repository`);
-      await client.init((await openRepository(client, target)).target, await client.newestCommonFormat(nodes));
+      await client
+        .init((await openRepository(client, target)).target, await client.newestCommonFormat(nodes))
+        .catch(rethrowWithAdvice);
     },
     backUp: async (target, { secondPassword, ...options }) => {
       const risk = await client.unsafeFolderReason(target);
@@ -113,15 +130,15 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const snapshots = await listSnapshots(repository);
       return options?.withSizes === true ? await withSizes(repository, snapshots) : snapshots;
     },
-    restore: async (target, volume, snapshotRef, mayDeletePrevious = false) => {
+    restore: async (target, volume, snapshotRef, deletableFingerprint) => {
       const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, snapshotRef);
-      await repository.run("restoreSnapshot", { volume, snapshot, mayDeletePrevious });
+      await repository.run("restoreSnapshot", { volume, snapshot, deletableFingerprint });
       return snapshot.id;
     },
     verify: async (target) => {
       const repository = await openRepository(client, target);
-      const snapshot = await findSnapshot(repository, "latest");
+      const snapshot = await findSnapshot(repository, "latest", "verify");
       return await repository.run("verifySnapshot", { volume: target.sourceVolumeName, snapshot });
     },
   };
@@ -141,7 +158,7 @@ async function withSecondPassword(
     await client
       .run({ ...target, secrets: { ...target.secrets, RESTIC_PASSWORD: password } }, "listSnapshots", {})
       .catch((error: unknown) => {
-        if (!reasonOf(error).includes("wrong password")) throw error;
+        if (!isWrongPassword(reasonOf(error))) throw error;
         return run("addPassword", { password });
       });
     return { ...outcome, hasSecondPassword: true };
@@ -162,7 +179,7 @@ async function openRepository(client: RepositoryClient, target: BackupTarget): P
   const fallbackPassword = legacyPassword(target.secrets);
   if (fallbackPassword === (secrets["RESTIC_PASSWORD"] ?? "")) return repository;
   const failure = await repository.run("listSnapshots", {}).then(() => "", reasonOf);
-  if (!failure.includes("wrong password")) return repository;
+  if (!isWrongPassword(failure)) return repository;
   const note =
     "the repository's password includes the carriage return or byte order mark from the secret that holds the password";
   return repositoryWithLockRetry(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: fallbackPassword } }, [
@@ -179,12 +196,19 @@ function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget,
     try {
       return await client.run(target, name, input);
     } catch (error) {
-      if (target.hasOldAgent === true || !reasonOf(error).includes("repository is already locked")) throw error;
+      if (target.hasOldAgent === true || !reasonOf(error).includes("repository is already locked"))
+        rethrowWithAdvice(error);
       await client.run(target, "unlockRepository", {});
       return await client.run(target, name, input);
     }
   };
   return { target, run, notes };
+}
+
+function rethrowWithAdvice(error: unknown): never {
+  if (!isWrongPassword(reasonOf(error))) throw error;
+  const code = error instanceof DavitError ? error.code : "unavailable";
+  throw new DavitError(code, `${reasonOf(error)}. ${WRONG_PASSWORD_ADVICE}`, { cause: error });
 }
 
 async function backUp(
@@ -224,16 +248,55 @@ async function backUp(
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const retention = suggestsDataLoss(result, { minBytesForRetention, minUnchangedFiles, requiredSnapshot })
-    ? {}
-    : retentionPolicy;
+  const { pauseReason, ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
+  const isPaused =
+    pauseReason !== undefined ||
+    suggestsDataLoss(result, { minBytesForRetention, minUnchangedFiles, requiredSnapshot });
+  const retention = isPaused ? {} : retentionPolicy;
   const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, keepsAllUntilMs);
   return {
     ...result,
+    ...review,
     untaggedSnapshotIds,
-    warnings: [...result.warnings, ...warnings],
+    warnings: [...result.warnings, ...(pauseReason === undefined ? [] : [pauseReason]), ...warnings],
     notes: [...result.notes, ...repository.notes],
   };
+}
+
+/**
+ * Looks for the snapshots of somebody else, and for much larger ones since the last backup. `pauseReason` is set if no old
+ * backup may be removed. Never rejects.
+ */
+async function reviewRepository(
+  repository: Repository,
+  { snapshot, bytes, earlierSnapshots = [] }: Pick<SnapshotResult, "snapshot" | "bytes" | "earlierSnapshots">,
+  keepsAllUntilMs: number | undefined,
+): Promise<
+  Pick<BackupOutcome, "seenSnapshots" | "foreignSnapshot" | "largerSnapshot"> & { readonly pauseReason?: string }
+> {
+  const { lastBackup, sourceVolumeName, hasOldAgent } = repository.target;
+  const seenBefore = lastBackup === undefined ? [] : (lastBackup.seenSnapshots ?? [lastBackup.snapshot]);
+  try {
+    const snapshots = await listSnapshots(repository);
+    // The node also knows the snapshots of which a killed coordinator has never heard.
+    const ids = [snapshot, ...earlierSnapshots, ...seenBefore, ...(lastBackup ? [lastBackup.snapshot] : [])];
+    const foreignSnapshot = newestForeignSnapshot(snapshots, { ids, lastAtMs: lastBackup?.atMs, keepsAllUntilMs });
+    const foreign = foreignSnapshot && { foreignSnapshot, pauseReason: foreignSnapshotWarning(foreignSnapshot) };
+    // An old agent cannot measure snapshots, so each failure would end the removal of old backups.
+    const unrecorded =
+      hasOldAgent === true
+        ? []
+        : snapshotsSince(snapshots, lastBackup && lastReviewedId(lastBackup), foreignSnapshot?.atMs ?? keepsAllUntilMs);
+    // Usually there is only the new snapshot, and nothing needs to be measured.
+    const measured = unrecorded.length > 1 ? await withSizes(repository, unrecorded) : unrecorded;
+    const largerSnapshot = newestSnapshotToProtect(measured, { snapshot, bytes });
+    const larger = largerSnapshot && { largerSnapshot, pauseReason: largerSnapshotWarning(sourceVolumeName) };
+    return { seenSnapshots: seenSnapshotIds(snapshots), ...larger, ...foreign };
+  } catch (error) {
+    const pauseReason = `old backups were not removed, because they cannot be listed: ${reasonOf(error)}`;
+    // The new snapshot does not count as seen, so the next backup makes up for this review.
+    return { seenSnapshots: seenBefore, pauseReason };
+  }
 }
 
 /**
@@ -309,7 +372,11 @@ async function withSizes({ run }: Repository, snapshots: readonly Snapshot[]): P
 }
 
 /** Finds a snapshot by its ID, or the newest complete one for "latest". */
-async function findSnapshot(repository: Repository, snapshotRef: string): Promise<Snapshot> {
+async function findSnapshot(
+  repository: Repository,
+  snapshotRef: string,
+  purpose: "restore" | "verify" = "restore",
+): Promise<Snapshot> {
   const { sourceVolumeName } = repository.target;
   const snapshots = await listSnapshots(repository);
   const matches = snapshots.filter(({ id, isIncomplete }) =>
@@ -320,29 +387,40 @@ async function findSnapshot(repository: Repository, snapshotRef: string): Promis
       "invalid_input",
       `the IDs of ${matches.length} backups start with ${snapshotRef}: write the whole ID`,
     );
-  if (snapshotRef === "latest") checkIsLastBackup(repository.target, matches.at(-1), snapshots);
-  const [snapshot] = await withSizes(repository, matches.slice(-1));
+  const newest = matches.at(-1);
+  const chosen =
+    newest && snapshotRef === "latest" ? lastBackupOf(repository.target, newest, snapshots, purpose) : newest;
+  const [snapshot] = await withSizes(repository, chosen === undefined ? [] : [chosen]);
   if (snapshot !== undefined) return snapshot;
   if (snapshots.length === 0) throw new DavitError("not_found", `the repository has no backup of ${sourceVolumeName}`);
   throw new DavitError(
     "not_found",
     snapshotRef === "latest"
-      ? `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}`
+      ? `each backup is marked as incomplete, because a file could not be read or another step failed. To restore one anyway: davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}`
       : `the repository has no backup ${snapshotRef} of ${sourceVolumeName}: see davit volume snapshots ${sourceVolumeName}`,
   );
 }
 
 /**
- * Throws `not_found` if the repository has lost the last backup, for example because its disk has gone back to an
- * earlier state, or if that backup went to another repository. An older backup must not pass for the newest one.
+ * Returns the snapshot that "latest" means. Throws `not_found` if the repository has lost the last backup, for example
+ * because its disk has gone back to an earlier state, or if that backup went to another repository. Neither an older
+ * backup nor that of another cluster must pass for the last one.
  */
-function checkIsLastBackup(
+function lastBackupOf(
   { lastBackup, sourceVolumeName }: BackupTarget,
-  newest: Snapshot | undefined,
+  newest: Snapshot,
   snapshots: readonly Snapshot[],
-): void {
-  if (lastBackup === undefined || newest === undefined || newest.atMs > lastBackup.atMs) return;
-  if (snapshots.some(({ id }) => isSameSnapshot(id, lastBackup.snapshot))) return;
+  purpose: "restore" | "verify",
+): Snapshot {
+  if (lastBackup === undefined || isSameSnapshot(newest.id, lastBackup.snapshot)) return newest;
+  const own = snapshots.find(({ id }) => isSameSnapshot(id, lastBackup.snapshot));
+  if (lastBackup.mayBeOutdated === true && (own !== undefined || newest.atMs > lastBackup.atMs)) return newest;
+  if (own !== undefined && (purpose === "verify" || own.atMs >= newest.atMs)) return own;
+  if (own !== undefined)
+    throw new DavitError(
+      "conflict",
+      `the repository's newest backup, ${newest.id}, is not the last one that davit made of this volume, so it may be from another cluster. To restore the volume's own: davit volume restore ${sourceVolumeName} --snapshot ${own.id}. To restore the other one, name it with --snapshot`,
+    );
   const { otherRepository } = lastBackup;
   if (otherRepository !== undefined)
     throw new DavitError(
@@ -351,6 +429,6 @@ function checkIsLastBackup(
     );
   throw new DavitError(
     "not_found",
-    `the last backup, ${lastBackup.snapshot}, is gone from the repository. Make a new backup if the volume has its data. To restore the newest one that is left: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,
+    `the last backup, ${lastBackup.snapshot}, is gone from the repository. Make a new backup if the volume has its data. To restore the newest one that is left${newest.atMs > lastBackup.atMs ? ", which may be from another cluster" : ""}: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,
   );
 }

@@ -19,7 +19,7 @@ async function outputOf(host: HostCommands, argv: readonly string[]): Promise<st
 
 export async function requireRestic(host: HostCommands, nodeName: string): Promise<void> {
   if ((await outputOf(host, ["restic", "version"])) !== undefined) return;
-  throw new DavitError("unavailable", `cannot list the backups: restic is not installed on ${nodeName}`, {
+  throw new DavitError("unavailable", `restic is not installed on ${nodeName}`, {
     hint: "davit installs nothing for a token that may only read. Let a deployer or an admin list the backups once",
   });
 }

@@ -44,8 +44,8 @@ export class StagingCleanupController extends Controller {
   }
 
   /**
-   * Requests another check of the node. An operation can outlive its record, and write its staging volume after the
-   * last check.
+   * Requests another check of the node. The upload of an import has no record, and a restore can outlive its own, so
+   * both can write a staging volume after the last check.
    */
   checkAgain(nodeId: NodeId): void {
     this.#requestedCheckCounts.set(nodeId, (this.#requestedCheckCounts.get(nodeId) ?? 0) + 1);

@@ -25,9 +25,11 @@ import {
 } from "../../core/commands/volumes/due-backups.ts";
 import {
   backupsToKeep,
-  hasSameOriginAsLastBackup,
+  continuesLastBackup,
   dataOriginOf,
+  hasSameOriginAsLastBackup,
   keptBackupsNote,
+  keptAfterBackup,
 } from "../../core/commands/volumes/kept-backups.ts";
 import {
   isRepositoryCheckDue,
@@ -43,7 +45,6 @@ import {
   recordRunFailure,
   recordWaitReason,
   recordVerification,
-  withLastUsedBackupSettings,
 } from "../../core/commands/volumes/volume-backups.ts";
 import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import {
@@ -52,9 +53,8 @@ import {
   suggestsDataLoss,
   type PreviousBackup,
   retentionThresholds,
-  unconfirmedRetentionWarning,
-  dataLossWarning,
 } from "../../core/facts/volume-backups.ts";
+import { sftpNodeOf } from "../../core/facts/repository-nodes.ts";
 import { nodesAroundTasks } from "../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
@@ -64,6 +64,7 @@ import type { BackupRun, BackupSource, FailedBackups, Snapshot, VolumeBackup } f
 import { applyChanges, copyState, type State } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
+import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { BackupTarget } from "./repository-client.ts";
 import type { ResticClient } from "./restic-client.ts";
 
@@ -90,6 +91,7 @@ type ReadyBackup = Extract<BackupReadiness, { kind: "proceed" }>;
 type Target = BackupTarget & { readonly repositoryAsWritten: string };
 
 export type VolumeBackupControllerInput = {
+  readonly slots: NodeSlots;
   readonly commandContext: () => CommandContext;
   readonly restic: ResticClient;
   readonly decrypt: (encrypted: string) => string;
@@ -101,6 +103,8 @@ export type VolumeBackupControllerInput = {
 
 export class VolumeBackupController extends Controller {
   readonly #input: VolumeBackupControllerInput;
+  /** The restores that a node is working on. Each is aborted when its run is cancelled or replaced. */
+  readonly #restores = new Map<VolumeId, { readonly runId: string; readonly abort: AbortController }>();
 
   constructor(context: ControllerContext, input: VolumeBackupControllerInput) {
     super(context, { name: "volume-backups", wakeOn: "any change", retryMs: MIN_DELAY_MS });
@@ -112,6 +116,8 @@ export class VolumeBackupController extends Controller {
     const { nowMs, nextRunTime, newId } = this.#input.commandContext();
     const startDue = startDueBackups({ worldOf, nowMs, nextRunTime, newId });
     if (startDue(queue.state).changes.length > 0) await queue.commit(startDue);
+    for (const [id, { runId, abort }] of this.#restores)
+      if (queue.state.volumeBackup.get(id)?.run?.id !== runId) abort.abort(new Error("the restore was cancelled"));
     this.#startRuns();
     this.#startChecks(nowMs);
     return Math.max(MIN_DELAY_MS, Math.min(CHECK_INTERVAL_MS, nextDueMs(queue.state, nowMs) - nowMs));
@@ -126,8 +132,7 @@ export class VolumeBackupController extends Controller {
     const { queue, worldOf } = this.context;
     const { restic } = this.#input;
     const readiness = repositoryReadiness(worldOf(queue.state), backupRecordOf(queue.state, volumeId), nodeId, "read");
-    if (readiness.kind !== "proceed")
-      throw new DavitError("unavailable", `cannot list the backups: ${readiness.reason}`);
+    if (readiness.kind !== "proceed") throw unreadableError(readiness);
     if (!mayInstall) await restic.requireInstalled(readiness.node);
     return await restic.listSnapshots(await this.#findTargetToRead(readiness), { withSizes: true });
   }
@@ -136,7 +141,7 @@ export class VolumeBackupController extends Controller {
   async listSourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const location = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
-    if (location.kind !== "proceed") throw new DavitError("unavailable", `cannot list the backups: ${location.reason}`);
+    if (location.kind !== "proceed") throw unreadableError(location);
     return await this.#input.restic.listSnapshots(this.#sourceTarget(source, location, NO_VOLUME_ID), {
       withSizes: true,
     });
@@ -148,16 +153,22 @@ export class VolumeBackupController extends Controller {
    */
   #startRuns(): void {
     const { queue, worldOf } = this.context;
-    for (const record of queue.state.volumeBackup.values()) {
-      const { id, run } = record;
-      if (run === undefined) continue;
+    const pending = [...queue.state.volumeBackup.values()].flatMap((record) =>
+      record.run ? { record, run: record.run } : [],
+    );
+    for (const { record, run } of pending.sort((a, b) => compareRuns(a.run, b.run))) {
+      const { id } = record;
       const readiness = backupReadiness(worldOf(queue.state), record, run);
-      if (readiness.kind !== "wait") this.jobs.run(id, () => this.#attemptRun(id, run, readiness));
-      else if (run.message !== readiness.reason)
-        this.jobs.run(
-          `${id} waits`,
-          async () => void (await queue.commit(recordWaitReason(id, run.id, readiness.reason))),
-        );
+      const slots = slotsOfBackup(queue.state, readiness, run);
+      const full = this.jobs.isRunning(id) ? undefined : this.#input.slots.findFull(slots);
+      const reason =
+        readiness.kind === "wait"
+          ? readiness.reason
+          : full && `${full.nodeName} is busy with ${full.max} other ${full.noun}`;
+      if (reason === undefined)
+        this.jobs.run(id, () => this.#input.slots.during(slots, () => this.#attemptRun(id, run, readiness)));
+      else if (run.message !== reason)
+        this.jobs.run(`${id} waits`, async () => void (await queue.commit(recordWaitReason(id, run.id, reason))));
     }
   }
 
@@ -172,8 +183,12 @@ export class VolumeBackupController extends Controller {
       const [nodeId] = dataNodesOf(state.volumePin.get(volume.id));
       if (nodeId === undefined || !isRepositoryCheckDue(state, volume, nowMs)) continue;
       const readiness = repositoryReadiness(worldOf(state), backupRecordOf(state, volume.id), nodeId, "write");
-      if (readiness.kind === "proceed" && outdatedNodeOf(state, readiness) === undefined)
-        this.jobs.run(`${volume.id} check`, () => this.#checkRepository(readiness));
+      if (readiness.kind !== "proceed" || outdatedNodeOf(state, readiness) !== undefined) continue;
+      const slots = slotsOfBackup(state, readiness);
+      if (this.#input.slots.findFull(slots) === undefined)
+        this.jobs.run(`${volume.id} check`, () =>
+          this.#input.slots.during(slots, () => this.#checkRepository(readiness)),
+        );
     }
   }
 
@@ -191,6 +206,7 @@ export class VolumeBackupController extends Controller {
     ];
     const repository = volume.backup?.repository ?? "";
     let failure: string | undefined;
+    let hasEarlierBackups = false;
     try {
       // The default password may not exist until the first backup generates it. In that case use a temporary one, in a
       // copy of the state that is not saved.
@@ -200,33 +216,46 @@ export class VolumeBackupController extends Controller {
       const snapshots = await restic.listSnapshots(this.#targetOf(readiness, state));
       const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
       failure = checkForeignBackups(record, { volume: volume.name, repository }, complete);
+      hasEarlierBackups = failure !== undefined;
     } catch (error) {
       failure = listingFailure(record, repository, reasonOf(error));
     }
     if (this.isStopped) return;
     await queue.commit(
-      recordRepositoryCheck(record, { settingsKey, atMs: clock.nowMs(), ...(failure && { failure }) }),
+      recordRepositoryCheck(record, {
+        settingsKey,
+        atMs: clock.nowMs(),
+        ...(failure && { failure }),
+        ...(hasEarlierBackups && { hasEarlierBackups }),
+      }),
     );
   }
 
   async #attemptRun(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
+    const abort = new AbortController();
+    if (run.kind === "restore") this.#restores.set(id, { runId: run.id, abort });
     try {
       if (readiness.kind !== "proceed") throw new DavitError("conflict", readiness.reason);
-      await this.#execute(run, readiness);
+      // The wait is over. The error of a failed attempt stays until the next result.
+      if (run.message !== undefined && run.failures === undefined)
+        await queue.commit(recordWaitReason(id, run.id, undefined));
+      await this.#execute(run, readiness, abort.signal);
       return undefined;
     } catch (error) {
-      if (this.isStopped) return undefined;
+      if (this.isStopped || abort.signal.aborted) return undefined;
       const reason = reasonOf(error);
       log.warn("a backup of a volume failed", { volume: id, work: run.kind, reason });
       const isPermanent = error instanceof DavitError && PERMANENT_ERRORS.has(error.code);
-      const isRefusal = error instanceof DavitError && error.kind === "backup_refused";
-      await queue.commit(recordRunFailure({ id, runId: run.id, nowMs: clock.nowMs() }, reason, isPermanent, isRefusal));
+      const kind = error instanceof DavitError ? error.kind : undefined;
+      await queue.commit(recordRunFailure({ id, runId: run.id, nowMs: clock.nowMs() }, reason, isPermanent, kind));
       return queue.state.volumeBackup.get(id)?.run?.id === run.id ? { reason } : undefined;
+    } finally {
+      this.#restores.delete(id);
     }
   }
 
-  async #execute(run: BackupRun, readiness: ReadyBackup): Promise<void> {
+  async #execute(run: BackupRun, readiness: ReadyBackup, signal: AbortSignal): Promise<void> {
     const { queue, clock, worldOf } = this.context;
     const { restic, commandContext } = this.#input;
     const { id, name } = readiness.volume;
@@ -238,7 +267,7 @@ export class VolumeBackupController extends Controller {
       return;
     }
     const snapshot = await restic
-      .restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious)
+      .restore({ ...target, signal }, name, run.snapshot ?? "latest", run.deletableFingerprint)
       .finally(() => this.#input.onRestoreEnded(readiness.node.id));
     const repository = target.sourceVolumeName === name ? target.repositoryAsWritten : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
@@ -253,14 +282,15 @@ export class VolumeBackupController extends Controller {
     const record = { ...backupRecordOf(queue.state, volume.id), run };
     const { lastBackup } = record;
     const origin = dataOriginOf(queue.state, volume.id, node.id);
-    const isSameData =
+    const seemsSameData =
       hasSameOriginAsLastBackup(queue.state, volume.id, node.id) &&
       ownsRepository(record, record.usedSettings?.repository ?? "");
+    const isSameData = seemsSameData && continuesLastBackup(queue.state, volume.id, node.id);
     const target = await this.#prepareRepository(record, readiness);
     const existingSnapshots = await this.#claimRepository(volume, target);
-    const keptBackups = backupsToKeep(
+    const keptBefore = backupsToKeep(
       record,
-      isSameData,
+      { isSameData, seemsSameData },
       existingSnapshots ?? (isSameData ? undefined : await restic.listSnapshots(target)),
     );
     const existingBytes =
@@ -270,20 +300,21 @@ export class VolumeBackupController extends Controller {
     const retention = { ...volume.backup?.keep };
     const isRetentionPaused = record.isRetentionUnconfirmed === true && run.isForced !== true;
     const hasRetention = Object.keys(retention).length > 0;
-    const limits = retentionThresholds(record, existingBytes === 0 || !hasRetention ? undefined : previous, isSameData);
+    const limits = retentionThresholds(record, existingBytes === 0 ? undefined : previous, isSameData);
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
       repository: target.repositoryAsWritten,
       retentionPolicy: isRetentionPaused ? {} : retention,
       ...limits,
       secondPassword: hasSecondPassword ? undefined : this.#secondPasswordFor(volume, target),
-      keepsAllUntilMs: keptBackups?.untilMs,
+      keepsAllUntilMs: keptBefore?.untilMs,
       previousAtMs: lastBackup?.atMs,
       readsAllFiles: hasFailedVerification(record),
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
+    const keptBackups = keptAfterBackup(keptBefore, outcome);
     const keptNote = keptBackups && hasRetention ? [keptBackupsNote(volume.name, keptBackups)] : [];
-    const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(readiness), keptNote].flat();
+    const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(target), keptNote].flat();
     const description = [describeNewData(outcome), ...notes].join("; ");
     const usedSettings = repositoryAccess(target.repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
@@ -292,15 +323,13 @@ export class VolumeBackupController extends Controller {
     // after a backup that has no old backups to remove, such as a backup to another repository.
     const backupBeforeEarlierLoss = run.isForced === true ? undefined : record.lastBackupBeforeDataLoss;
     const lastBackupBeforeDataLoss = backupBeforeEarlierLoss ?? (isDataLossSuspected ? previous : undefined);
-    const warnings = [
-      ...outcome.warnings,
-      ...(isDataLossSuspected && lastBackupBeforeDataLoss
-        ? [dataLossWarning(volume.name, lastBackupBeforeDataLoss)]
-        : []),
-      ...(isRetentionPaused ? [unconfirmedRetentionWarning(volume.name)] : []),
+    const retentionPauses = [
+      // Without a policy the loss is only recorded, for a policy that is added later.
+      ...(isDataLossSuspected && hasRetention ? ["data_loss" as const] : []),
+      ...(isRetentionPaused ? ["unconfirmed" as const] : []),
     ];
     const protection = { keptBackups, lastBackupBeforeDataLoss, ...(hasSecondPassword && { hasSecondPassword }) };
-    const details = { origin, usedSettings, description, warnings };
+    const details = { origin, usedSettings, description, retentionPauses };
     await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, ...details }));
   }
 
@@ -332,7 +361,7 @@ export class VolumeBackupController extends Controller {
   }
 
   /**
-   * Checks a folder on a node to which other volumes were backed up. Rejects with `conflict` if the repository of the
+   * Checks a folder on a node or an SFTP server to which other volumes were backed up. Rejects with `conflict` if the repository of the
    * newest such backup is missing. The backup disk is then probably not mounted, and a new repository would fill the
    * disk that holds the mount point.
    */
@@ -342,11 +371,13 @@ export class VolumeBackupController extends Controller {
       .filter(({ id, usedSettings }) => usedSettings?.repository === repositoryText && state.volume.has(id))
       .sort((a, b) => (b.lastBackup?.atMs ?? 0) - (a.lastBackup?.atMs ?? 0));
     const other = state.volume.get(newest?.id ?? "");
-    if (location.repository.kind !== "node" || other === undefined) return;
+    if (!["node", "sftp"].includes(location.repository.kind) || other === undefined) return;
+    // This volume's own secrets are enough, because restic finds a repository missing before it tries the password.
     const list = async (): Promise<unknown> =>
-      await this.#input.restic.listSnapshots(
-        this.#targetOf({ ...location, volume: withLastUsedBackupSettings(other, backupRecordOf(state, other.id)) }),
-      );
+      await this.#input.restic.listSnapshots({
+        ...this.#targetOf({ ...location, volume }),
+        sourceVolumeName: other.name,
+      });
     if (!isRepositoryMissing(await list().then(() => "", reasonOf))) return;
     throw new DavitError(
       "conflict",
@@ -367,7 +398,7 @@ export class VolumeBackupController extends Controller {
     const snapshots = await this.#input.restic.listSnapshots(target, { withSizes: true });
     const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = checkForeignBackups(record, { volume: name, repository }, complete);
-    if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "backup_refused" });
+    if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "earlier_backups" });
     await queue.commit(claimRepository(id, repository, complete.at(-1)?.id));
     return complete;
   }
@@ -406,7 +437,13 @@ export class VolumeBackupController extends Controller {
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
     const last = record.newerBackup ?? (record.lastBackup && { ...record.usedSettings, ...record.lastBackup });
     const otherRepository = last?.repository === access.repository ? undefined : last?.repository;
-    const lastBackup = last && { snapshot: last.snapshot, atMs: last.atMs, otherRepository };
+    const lastBackup = last && {
+      ...record.lastBackup,
+      ...(record.newerBackup && { mayBeOutdated: true as const }),
+      snapshot: last.snapshot,
+      atMs: last.atMs,
+      otherRepository,
+    };
     return { ...this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state), lastBackup };
   }
 
@@ -424,6 +461,7 @@ export class VolumeBackupController extends Controller {
       repository,
       repositoryAsWritten: source.repository,
       repositoryNode,
+      sftpNode: sftpNodeOf(state, repository),
       failedBackups: failedBackupsOf(state, source.volume),
       hasOldAgent: outdatedNodeOf(state, location) !== undefined,
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
@@ -457,8 +495,8 @@ function otherNodesNote(state: State, { volume, node }: ReadyBackup): readonly s
 }
 
 /** Returns a note if the backup may be lost together with the volume. */
-function sameNodeNote({ node, repository, repositoryNode }: ReadyBackup): readonly string[] {
-  const isOnOwnNode = repository.kind === "directory" || repositoryNode?.id === node.id;
+function sameNodeNote({ node, repository, repositoryNode, sftpNode }: Target): readonly string[] {
+  const isOnOwnNode = repository.kind === "directory" || (repositoryNode ?? sftpNode)?.id === node.id;
   return isOnOwnNode
     ? [
         `the backup is in a folder of ${node.name}, like the volume: unless that is a mounted share, both are lost with that node`,
@@ -472,6 +510,7 @@ function failedBackupsOf(state: State, name: string): FailedBackups {
   const record = backupRecordOf(state, volume.id);
   const { lastBackup, inheritedSnapshot, untaggedSnapshotIds = [] } = record;
   return {
+    volumeId: volume.id,
     lastCompleteSnapshotId: inheritedSnapshot ?? lastBackup?.snapshot,
     span: failurePeriodOf(record, volume.createdAtMs),
     untaggedSnapshotIds,
@@ -484,4 +523,20 @@ function describeNewData({ addedBytes, bytes }: { readonly addedBytes: number; r
   const format = (amount: number): string => `${(amount / unitBytes).toFixed(unitBytes === 1 ? 0 : 1)} ${unit}`;
   // restic's own metadata counts as added, and can exceed a small volume.
   return `${format(Math.min(addedBytes, bytes))} of ${format(bytes)} were new`;
+}
+
+function unreadableError({ kind, reason }: Exclude<BackupReadiness, { kind: "proceed" }>): DavitError {
+  const hint = "try again when that node answers: davit node ls";
+  return new DavitError("unavailable", `the repository cannot be read: ${reason}`, kind === "wait" ? { hint } : {});
+}
+
+function slotsOfBackup(state: State, readiness: BackupReadiness, run?: BackupRun): readonly Slot[] {
+  if (readiness.kind !== "proceed") return [];
+  const kind = run?.kind === "restore" ? "restores" : "backups";
+  return slotsFor(state, kind, readiness.volume.stack, [readiness.node, readiness.repositoryNode]);
+}
+
+/** A free slot goes to a restore first, and then to the run that has waited longest. */
+function compareRuns(a: BackupRun, b: BackupRun): number {
+  return Number(b.kind === "restore") - Number(a.kind === "restore") || a.requestedAtMs - b.requestedAtMs;
 }

@@ -52,6 +52,10 @@ export type VolumeClient = {
   ) => Promise<void>;
   /** Returns the IDs of the volume's latest backups, which the node has recorded next to the data. */
   readonly recordedSnapshots: (node: Node, volume: Volume) => Promise<readonly string[]>;
+  /** Returns a value that changes when a task has had the volume, or when any of its files has changed. */
+  readonly fingerprint: (node: Node, name: string) => Promise<string>;
+  /** Rejects with `conflict` if a full disk or a container keeps the node from using its old copy or `replaced` data. */
+  readonly checkOldData: (node: Node, volume: string, replaced?: string) => Promise<void>;
   /** Deletes the volume's staging volume on the node. Never rejects. */
   readonly discardStaging: (node: Node, volume: Volume) => Promise<void>;
   /** Returns the names of this cluster's staging volumes on a node. */
@@ -110,6 +114,8 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     },
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
     recordedSnapshots: (node, { name }) => operations.call(node, "listRecordedSnapshots", { volume: name }),
+    checkOldData: (node, volume, replaced) => checkOldData(input, node, { volume, replaced }),
+    fingerprint: (node, volume) => operations.call(node, "fingerprintData", { volume }),
     discardStaging,
     listStaging: async (node) =>
       [...(await listVolumes(shell(node)))].flatMap(([name, owner]) =>
@@ -161,6 +167,19 @@ async function checkMove(
     if (!(error instanceof DavitError)) throw error;
     const names = volumes.map(({ name }) => name).join(", ");
     throw new DavitError(error.code, `cannot move volume ${names} to ${to.name}: ${error.message}`, error);
+  }
+}
+
+async function checkOldData(
+  { operations }: CopyTransports,
+  node: Node,
+  request: VolumeRequest<"checkOldData">,
+): Promise<void> {
+  try {
+    await operations.call(node, "checkOldData", request);
+  } catch (error) {
+    // An older agent lacks this check, and can still use its old data.
+    if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
   }
 }
 

@@ -5,6 +5,7 @@
 import { hasVolumeOperations } from "../../core/facts/volume-transfers.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
+import { NodeSlots } from "./node-slots.ts";
 import { StagingCleanupController, type StagingCleanupControllerInput } from "./staging-cleanup-controller.ts";
 import { VolumeBackupController, type VolumeBackupControllerInput } from "./volume-backup-controller.ts";
 import { VolumeDeletionController, type VolumeDeletionControllerInput } from "./volume-deletion-controller.ts";
@@ -14,7 +15,7 @@ import { VolumeReplicaController } from "./volume-replica-controller.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 import { VolumeTransferController, type VolumeTransferControllerInput } from "./volume-transfer-controller.ts";
 
-export type VolumeClients = VolumeDeletionControllerInput & {
+export type VolumeClients = Omit<VolumeDeletionControllerInput, "slots"> & {
   readonly volumes: VolumeTransferControllerInput["client"] & StagingCleanupControllerInput["client"];
   readonly replicas: VolumeReplicaClient;
   readonly store: VolumeStoreClient;
@@ -24,30 +25,39 @@ export type VolumeClients = VolumeDeletionControllerInput & {
 export type VolumeControllers = {
   readonly transfers: VolumeTransferController;
   readonly backups: VolumeBackupController;
+  readonly stagingCleanup: StagingCleanupController;
   /** In the order in which they start. */
   readonly all: readonly Controller[];
 };
 
 export function createVolumeControllers(
   context: ControllerContext,
-  { volumes, replicas, store, restic, deleteOnNode }: VolumeClients,
-  backupInput: Omit<VolumeBackupControllerInput, "restic" | "onRestoreEnded">,
+  { volumes, replicas, store, restic, deleteOnNode, filesSince }: VolumeClients,
+  backupInput: Omit<VolumeBackupControllerInput, "slots" | "restic" | "onRestoreEnded">,
 ): VolumeControllers {
-  const transfers = new VolumeTransferController(context, { client: volumes, store });
+  // The timer lets the job that has held the slot end first.
+  const slots: NodeSlots = new NodeSlots(() => {
+    context.clock.after(1, () => {
+      for (const controller of [transfers, deletions, backups]) controller.wake();
+    });
+  });
+  const deletions = new VolumeDeletionController(context, { slots, deleteOnNode, filesSince, store });
+  const transfers = new VolumeTransferController(context, { slots, client: volumes, store });
   const supportsVolumeOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
   const stagingCleanup = new StagingCleanupController(context, { client: volumes, supportsVolumeOperations });
   const backups = new VolumeBackupController(context, {
     ...backupInput,
+    slots,
     restic,
     onRestoreEnded: (nodeId) => stagingCleanup.checkAgain(nodeId),
   });
   const all = [
-    new VolumeDeletionController(context, { deleteOnNode, store }),
+    deletions,
     transfers,
     backups,
     new VolumeReplicaController(context, { client: replicas, store }),
     new VolumeInventoryController(context, { store, createIdGenerator: () => backupInput.commandContext().newId }),
     stagingCleanup,
   ];
-  return { transfers, backups, all };
+  return { transfers, backups, stagingCleanup, all };
 }

@@ -6,27 +6,38 @@
 import {
   recordDataDeleted,
   recordDeletionFailure,
+  recordMountedByUser,
   deletionBlocker,
   cancelDeletionOfLastCopy,
+  isEmptyOrReplaced,
+  isNodeAway,
+  keepData,
   keepNewVolume,
   mayBeNewVolume,
   pinOfCurrentData,
 } from "../../core/commands/volumes/volume-deletions.ts";
-import { reasonOf } from "../../core/model/errors.ts";
+import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
+import { changeSinceRequest, type FilesSince } from "../../core/facts/waiting-deletions.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { StoredVolume } from "../../core/protocol/volume-store-calls.ts";
 import { type Inventory, withoutRecreatedVolumes } from "../../core/volume-history/inventory.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
+import { type NodeSlots, slotsFor } from "./node-slots.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
 export type VolumeDeletionControllerInput = {
+  readonly slots: NodeSlots;
   /**
    * Deletes a volume's data on a node. `wasUsed` is true if a task has used the volume there. Otherwise the
    * volume is deleted only if this cluster created it. Resolves with false if the node had nothing to delete. Rejects
-   * if the data could not be deleted.
+   * if the data could not be deleted, with `conflict` if a container that davit does not manage mounts it.
    */
   readonly deleteOnNode: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
+  readonly filesSince: (node: Node, volume: string, sinceMs: number) => Promise<FilesSince>;
   readonly store: Pick<VolumeStoreClient, "list">;
 };
 
@@ -40,12 +51,14 @@ export class VolumeDeletionController extends Controller {
 
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
-    for (const { id: volume, targets } of queue.state.volumeDeletion.values()) {
+    for (const { id: volume, stack, targets } of queue.state.volumeDeletion.values()) {
       for (const target of targets) {
         const world = worldOf(queue.state);
         const blocker = deletionBlocker(world, volume, target);
         const key = `${target.nodeId}/${volume}`;
-        if (blocker === undefined) this.jobs.run(key, () => this.#delete(volume, target));
+        const slots = slotsFor(queue.state, "deletions", stack, [queue.state.node.get(target.nodeId)]);
+        if (blocker === undefined && this.#input.slots.findFull(slots) === undefined)
+          this.jobs.run(key, () => this.#input.slots.during(slots, () => this.#delete(volume, target)));
         else if (blocker === "last copy" && cancelDeletionOfLastCopy(world, volume, target.nodeId).changes.length > 0)
           this.jobs.run(key, () => this.#keepLastCopy(volume, target.nodeId));
       }
@@ -67,28 +80,54 @@ export class VolumeDeletionController extends Controller {
   /**
    * Before an outdated copy is deleted, asks the nodes that should have the volume's current data (its `pin` lists
    * them). Returns those nodes if none of them is found to have the data. Otherwise returns an empty list.
+   * `old` is the outdated copy, if its deletion has waited for its host.
    */
-  async #nodesThatLostCurrentData(volume: string, targetNodeId: NodeId): Promise<readonly NodeId[]> {
+  async #nodesThatLostCurrentData(
+    volume: string,
+    target: PendingDataDeletion,
+    old: StoredVolume | undefined,
+  ): Promise<readonly NodeId[]> {
     const { queue, worldOf } = this.context;
-    const pin = pinOfCurrentData(queue.state, volume, targetNodeId);
+    const pin = pinOfCurrentData(queue.state, volume, target.nodeId);
     const name = queue.state.volume.get(pin?.id ?? "")?.name;
     if (pin?.createdOnNodeIds === undefined || name === undefined) return [];
     for (const nodeId of pin.nodeIds.filter((id) => worldOf(queue.state).presence.get(id) === "ready")) {
-      const inventory = await this.#list(nodeId);
-      if (withoutRecreatedVolumes(queue.state, nodeId, inventory)?.has(name) !== false) return [];
+      const inventory = withoutRecreatedVolumes(queue.state, nodeId, await this.#list(nodeId));
+      if (inventory?.has(name) !== false && !isEmptyOrReplaced(inventory?.get(name), old, target)) return [];
     }
     return pin.nodeIds;
   }
 
+  /** Returns why a deletion that has waited no longer applies. */
+  async #changeSinceRequest(volume: string, target: PendingDataDeletion): Promise<string | undefined> {
+    const { state } = this.context.queue;
+    const pin = pinOfCurrentData(state, volume, target.nodeId);
+    // The tasks of a removed volume go on writing while their host is away, and the user wants that deleted too.
+    if (pin === undefined && target.wasMountedByUser !== true) return undefined;
+    const sinceMs = target.dataAsOfMs ?? state.volumeDeletion.get(volume)?.requestedAtMs ?? 0;
+    const measure = async (nodeId = "", name = volume): Promise<FilesSince | undefined> => {
+      const node = state.node.get(nodeId);
+      return node && (await this.#input.filesSince(node, name, sinceMs));
+    };
+    const currentNodeId = dataNodesOf(pin).find(
+      (id) => pin?.createdOnNodeIds?.includes(id) === true && !isNodeAway(state, id),
+    );
+    const current = await measure(currentNodeId, state.volume.get(pin?.id ?? "")?.name);
+    const data = await measure(target.nodeId);
+    return data && changeSinceRequest(data, current);
+  }
+
   async #delete(volume: string, target: PendingDataDeletion): Promise<Retry | undefined> {
-    const { queue, log, worldOf } = this.context;
-    const { nodeId, isKnownToHaveData, requiresClusterOwnership, wasHostAway } = target;
+    const { queue, log, clock, worldOf } = this.context;
+    const { nodeId, isKnownToHaveData, requiresClusterOwnership, wasHostAway, wasMountedByUser } = target;
     try {
-      const stored = wasHostAway === true ? (await this.#list(nodeId))?.get(volume) : undefined;
-      if (stored !== undefined && mayBeNewVolume(queue.state, stored))
+      const stored = (wasHostAway ?? wasMountedByUser) === true ? (await this.#list(nodeId))?.get(volume) : undefined;
+      if (wasHostAway === true && stored !== undefined && mayBeNewVolume(queue.state, stored))
         return void (await queue.commit(keepNewVolume(volume, nodeId)));
-      const nodesWithoutData = await this.#nodesThatLostCurrentData(volume, nodeId);
+      const nodesWithoutData = await this.#nodesThatLostCurrentData(volume, target, stored);
       if (nodesWithoutData.length > 0) return await this.#keepLastCopy(volume, nodeId, nodesWithoutData);
+      const change = stored && (await this.#changeSinceRequest(volume, target));
+      if (change !== undefined) return void (await queue.commit(keepData(volume, nodeId, change)));
       const isStillWanted = queue.state.volumeDeletion.get(volume)?.targets.some((other) => other.nodeId === nodeId);
       if (isStillWanted !== true || deletionBlocker(worldOf(queue.state), volume, target) !== undefined)
         return undefined;
@@ -101,6 +140,10 @@ export class VolumeDeletionController extends Controller {
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);
+      const isMountedByUser = error instanceof DavitError && error.code === "conflict";
+      if (isMountedByUser && pinOfCurrentData(queue.state, volume, nodeId) !== undefined)
+        return void (await queue.commit(keepData(volume, nodeId, reason)));
+      if (isMountedByUser) await queue.commit(recordMountedByUser(volume, nodeId, clock.nowMs()));
       log.warn("cannot delete the data of a removed volume yet", { volume, nodeId, reason });
       await queue.commit(recordDeletionFailure(volume, nodeId, reason));
       return { reason };

@@ -14,7 +14,7 @@ import {
   giveUpReason,
   recordTransferFailure,
   type TransferAction,
-} from "../../core/commands/volumes/volume-transfers.ts";
+} from "../../core/commands/volumes/transfer-stages.ts";
 import { forgetUnfinishedMove } from "../../core/commands/volumes/unfinished-moves.ts";
 import { ownedStagingNames, unfinishedMovesOf } from "../../core/facts/staging-volumes.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
@@ -28,6 +28,7 @@ import { STAGED_DATA_MISSING_MESSAGE } from "../../core/protocol/volume-store-ca
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
+import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { VolumeClient } from "./volume-client.ts";
 
 /**
@@ -38,6 +39,7 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
 export type VolumeTransferControllerInput = {
+  readonly slots: NodeSlots;
   readonly client: Pick<VolumeClient, "checkMove" | "copy" | "recordedSnapshots" | "discardStaging" | "cleanUpSource">;
   readonly store: ActivationClient;
 };
@@ -83,10 +85,20 @@ export class VolumeTransferController extends Controller {
       if (!this.#transfersToCleanUp.has(id))
         this.#transfersToCleanUp.set(id, { transfer, volumes: volumesOf(state, transfer) });
       const stage = nextTransferAction(worldOf(state), transfer);
-      if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer))
-        this.jobs.run(id, () => this.#runStage(transfer, stage), stage.kind);
+      if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer)) this.#startStage(transfer, stage);
     }
     return undefined;
+  }
+
+  /** Only the first stage waits for a slot, because the services are stopped during the later ones. */
+  #startStage(transfer: VolumeTransfer, stage: TransferAction): void {
+    const slots = slotsOfMove(this.context.queue.state, transfer);
+    if (stage.kind === "copy" && this.#input.slots.findFull(slots) !== undefined) return;
+    this.jobs.run(
+      transfer.id,
+      () => this.#input.slots.during(slots, () => this.#runStage(transfer, stage)),
+      stage.kind,
+    );
   }
 
   /** Rejects with `conflict` if something on the nodes would make the last step of this move fail. */
@@ -140,8 +152,9 @@ export class VolumeTransferController extends Controller {
     } else if (stage.kind === "unlock") {
       // `#runStage` records this error as a failed attempt. That unlocks the volumes, so the services restart.
       throw new Error(stage.reason);
-    } else if (stage.kind === "copy" && from !== undefined) {
-      await this.#copyWhileRunning(id, from, to, volumes, signal);
+    } else if (stage.kind === "copy") {
+      // An import has its data already, and has only waited for a job.
+      if (from !== undefined) await this.#copyWhileRunning(id, from, to, volumes, signal);
       // Copying may take hours, so repeat the check that ran when the move was requested.
       const conflict = await this.#conflictOf(transfer);
       if (conflict === undefined) await queue.commit(beginCutover(id, worldOf, clock.nowMs()));
@@ -263,4 +276,12 @@ function volumesOf({ volume }: State, { volumeIds }: Pick<VolumeTransfer, "volum
 function hasData({ volumePin }: State, { id }: Volume, node: Node): boolean {
   const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = volumePin.get(id) ?? {};
   return [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id);
+}
+
+function slotsOfMove(state: State, transfer: VolumeTransfer): readonly Slot[] {
+  const { from, to } = transfer;
+  if (from === undefined) return [];
+  return volumesOf(state, transfer).flatMap(({ stack }) =>
+    slotsFor(state, "moves", stack, [state.node.get(from), state.node.get(to)]),
+  );
 }

@@ -2,6 +2,7 @@
 // from committed records and are not stored. Pure.
 
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-volumes.ts";
+import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
@@ -81,6 +82,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     desired: task.desired,
     ...(task.isPrepareOnly === true ? { onlyPrepare: true } : {}),
     ...(state.service.get(task.serviceId)?.oneOffSourceId === undefined ? {} : { onlyPrepare: true, isOneOff: true }),
+    ...(confinedPatternsOf(state, spec.stack).length === 0 ? {} : { isConfined: true }),
     ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
     ...withImageDigest(
       withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),

@@ -1,7 +1,9 @@
 // Defines the command that records a host as a new node, once davit is installed there. The node gets a subnet, and the
 // volumes that the host had as an earlier node. Pure.
 
+import { hasRecordedData } from "../facts/blocked-volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { uncopyableReason } from "../facts/volume-transfers.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import { parseCidr } from "../model/ip-address.ts";
@@ -11,6 +13,7 @@ import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
 import { awaitVolumesOf, findFormerNode, reassignVolumeData, type ReassignedVolumeData } from "./volumes/node-data.ts";
+import { isMountedByGlobalService } from "./volumes/volume-users.ts";
 
 export type NewNode = Pick<
   Node,
@@ -25,9 +28,11 @@ export type HostData = {
   readonly volumeExistsByName: ReadonlyMap<string, boolean>;
   /** True if the host has volumes that another davit cluster has created or may have used. */
   readonly hasVolumesOfOtherCluster: boolean;
+  /** The names of the host's volumes that no davit cluster has created. An invited device does not report them. */
+  readonly plainVolumeNames?: readonly string[];
 };
 
-/** `dataMessage` says which volume data a returning host has or has lost. It is empty for other hosts. */
+/** `dataMessage` says which volume data a host has or has lost. It is empty if there is nothing to say. */
 export type AddedNode = { readonly node: Node; readonly dataMessage: string };
 
 export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
@@ -47,7 +52,10 @@ export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
     const recovered = formerNode && reassignVolumeData(state, formerNode, node.id, data.volumeExistsByName);
     for (const change of recovered?.changes ?? []) changeSet.addChange(change);
     if (data.hasVolumesOfOtherCluster) changeSet.addChange(awaitVolumesOf(state, node));
-    const dataMessage = recovered === undefined ? "" : describeRecoveredData(recovered);
+    const dataMessage = [
+      ...(recovered === undefined ? [] : describeRecoveredData(recovered)),
+      ...describeOtherData(state, node, data, recovered !== undefined),
+    ].join("; ");
     changeSet.addEvent({
       type: "node.joined",
       subject: { kind: "node", id: node.id, name: node.name },
@@ -97,7 +105,7 @@ function freeSubnet(state: State): string {
   });
 }
 
-function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): string {
+function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): readonly string[] {
   const missingMessages = missing.map(
     (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
   );
@@ -107,7 +115,26 @@ function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedV
     ...(awaitingDeletion.length === 0
       ? []
       : [`the deletion of ${awaitingDeletion.join(", ")} has waited for it, and goes on now`]),
-  ].join("; ");
+  ];
+}
+
+/** Names the Docker volumes that a host brings along under names that the cluster uses. A task may get one at once. */
+function describeOtherData(state: State, node: Node, data: HostData, wasNode: boolean): readonly string[] {
+  const { plainVolumeNames = [], volumeExistsByName, hasVolumesOfOtherCluster } = data;
+  // The volumes of another cluster are compared with this one's, and put on hold if that is needed.
+  if (hasVolumesOfOtherCluster) return [];
+  return [...state.volume.values()]
+    .flatMap((volume) => {
+      const { id, name, external } = volume;
+      const isKnown = external || (wasNode && volumeExistsByName.has(name));
+      if (isKnown || !plainVolumeNames.includes(name) || uncopyableReason(volume) !== undefined) return [];
+      const consequence =
+        isMountedByGlobalService(state, volume) || !hasRecordedData(state, id)
+          ? "and a task there gets its data"
+          : `which davit leaves alone (to use that data instead, run 'davit volume use ${name} --node ${node.name}')`;
+      return `it already has a Docker volume ${name}, ${consequence}`;
+    })
+    .sort();
 }
 
 /** Turns a host name into a valid node name. It leaves room for a suffix such as "-2". */

@@ -41,6 +41,8 @@ export type CommandContext = {
   readonly isDryRun?: boolean;
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;
+  /** Set if the limits apply to all stacks of the caller's pattern together. */
+  readonly limitedPattern?: string;
   /**
    * Set for a confined token. Throws `forbidden` if the stack or one of the sent secrets lacks a grant (an admin's
    * permission). A command calls this function before its other checks, because their errors would reveal details of
@@ -87,6 +89,8 @@ export type CommandOutcome<Result> = {
   readonly result: Result;
   /** Set if the changes are those of a confined token, and have passed its checks. */
   readonly isConfined?: true;
+  /** Set in the dry run that only collects image tags, before their digests are looked up. */
+  readonly isBeforeDigestLookup?: true;
 };
 
 /** Throws DavitError if the request is invalid. It must be pure, because it may run more than once. */

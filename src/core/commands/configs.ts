@@ -100,16 +100,19 @@ function checkInput(state: State, input: ConfigInput, id: string, context: Comma
     !VOLUME_NAME.test(name) && "a name has 1–255 characters of [a-zA-Z0-9_.-], and starts with a letter or digit",
     contents !== undefined && `its data ${contents}`,
     JSON.stringify(labels ?? {}).length > MAX_LABEL_CHARS && `its labels have more than ${MAX_LABEL_CHARS} characters`,
-    // Without this check, a confined token (one that is restricted to certain stacks) could take the names that other
-    // stacks need.
-    context.isConfined === true &&
-      (stack === undefined || !new StackScope(state, stack).owns("config", name)) &&
-      `a confined token needs a name like ${stack}_NAME that is not taken or reserved outside the stack`,
   ];
   throwIfInvalid(`create config ${name}`, [
     ...validateStackName(stack),
     ...problems.flatMap((problem) => (problem === false ? [] : validationError(name, problem))),
   ]);
+  // Without this check, a confined token (one that is restricted to certain stacks) could take the names that other
+  // stacks need.
+  if (context.isConfined === true && (stack === undefined || !new StackScope(state, stack).owns("config", name)))
+    throw new DavitError(
+      "forbidden",
+      `permission denied: the token is confined, and the config ${name} has a name outside its stack`,
+      { hint: `choose a name like ${stack}_NAME that is not taken or reserved outside the stack` },
+    );
 }
 
 function checkConfigLimits(state: State, { name, stack, data }: ConfigInput, others: readonly NamedConfig[]): void {

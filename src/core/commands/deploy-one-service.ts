@@ -12,6 +12,7 @@ import type { State } from "../model/world.ts";
 import { usedConfigIds } from "../assignments/assignments.ts";
 import { ChangeSet } from "./change-set.ts";
 import { globalVolumeWarnings } from "./checks/check-global-volumes.ts";
+import { checkStartable } from "./checks/check-startable.ts";
 import type { Command, CommandContext } from "./command.ts";
 import { checkStoredFolders, withStoredImage } from "./images.ts";
 import { assignPublishedPorts } from "./published-ports.ts";
@@ -43,6 +44,7 @@ export function deployOneService(
     if (existing === undefined) context.noteSupplied?.({ services: [request.spec], volumes: [] });
     context.authorizeStack?.({ name: stack, services: [withImage], volumes: newVolumes, networks: [] }, []);
     checkIdentity(state, request.spec, existing);
+    checkStartable(state, `deploy ${request.spec.name}`, [request.spec]);
     checkStoredFolders(state, { name: stack, services: [request.spec] });
     for (const volume of request.volumes ?? []) checkVolume(state, request.spec, volume);
     const services = [resolveConfigs(state, withImage, existing, context)];

@@ -4,8 +4,9 @@
 
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
-import { checkGrant, type StackGrants } from "../model/grants.ts";
-import { isStackPattern, STACK_NAME_RULE } from "../model/stack-name.ts";
+import { checkGrant, isGranted, type StackGrants } from "../model/grants.ts";
+import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../model/stack-name.ts";
+import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type Command, unchanged } from "./command.ts";
 
@@ -15,7 +16,7 @@ const MAX_GRANTS = 5_000;
 export type GrantChange = { readonly add?: readonly string[]; readonly remove?: readonly string[] };
 
 /**
- * `stack` is a name or a pattern. Throws `invalid_input` or `too_many`. Throws `not_found` if `remove` lists a grant
+ * `stack` is a name or a pattern. Throws `invalid_input` or `too_large`. Throws `not_found` if `remove` lists a grant
  * that the stack does not have.
  */
 export function changeGrants(stack: string, { add = [], remove = [] }: GrantChange): Command<StackGrants> {
@@ -29,16 +30,13 @@ export function changeGrants(stack: string, { add = [], remove = [] }: GrantChan
     const others = (cluster.stackGrants ?? []).filter((entry) => entry.stack !== stack);
     const before = cluster.stackGrants?.find((entry) => entry.stack === stack)?.grants ?? [];
     const absent = remove.find((grant) => !before.includes(grant));
-    if (absent !== undefined)
-      throw new DavitError("not_found", `cannot remove ${absent.slice(0, 80)}: ${stack} does not have this grant`, {
-        hint: "list the grants: davit grant ls",
-      });
+    if (absent !== undefined) throw absentGrantError(state, stack, absent);
     const grants = [...new Set([...before, ...add])].filter((grant) => !remove.includes(grant)).toSorted();
     const added = grants.filter((grant) => !before.includes(grant));
     if (added.length + remove.length === 0) return unchanged({ stack, grants });
     const stackGrants = [...others, ...(grants.length === 0 ? [] : [{ stack, grants }])];
     if (stackGrants.flatMap((entry) => entry.grants).length > MAX_GRANTS)
-      throw new DavitError("too_many", `cannot add grants: a cluster can have at most ${MAX_GRANTS}`, {
+      throw new DavitError("too_large", `cannot add grants: a cluster can have at most ${MAX_GRANTS}`, {
         hint: "remove grants that no stack needs, or replace several with one that has a *",
       });
     const changeSet = new ChangeSet();
@@ -54,4 +52,25 @@ export function changeGrants(stack: string, { add = [], remove = [] }: GrantChan
         });
     return changeSet.finish({ stack, grants });
   };
+}
+
+function absentGrantError(state: State, stack: string, grant: string): DavitError {
+  const covering = describeCoveringGrant(state, stack, grant);
+  const reason = covering === undefined ? "does not have this grant" : `has it through ${covering}`;
+  return new DavitError("not_found", `cannot remove ${grant.slice(0, 80)}: ${stack} ${reason}`, {
+    hint:
+      covering === undefined
+        ? "list the grants: davit grant ls"
+        : "add narrower grants for what should stay, then remove that one",
+  });
+}
+
+/** Names a grant that includes this one, and belongs to the stack or to a pattern that covers it. */
+export function describeCoveringGrant(state: State, stack: string, grant: string): string | undefined {
+  for (const entry of clusterOf(state).stackGrants ?? []) {
+    if (!matchesStack(entry.stack, stack)) continue;
+    const covering = entry.grants.find((one) => isGranted([one], grant));
+    if (covering !== undefined) return `the grant ${covering} of ${entry.stack}`;
+  }
+  return undefined;
 }

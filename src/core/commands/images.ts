@@ -16,7 +16,7 @@ import {
 } from "../model/image.ts";
 import { isProgram } from "../model/program.ts";
 import type { Change, EventDraft } from "../model/records.ts";
-import type { MissingItem } from "../model/restore.ts";
+import type { MissingImage, MissingItem } from "../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import { FOLDER_PLATFORM, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
@@ -84,11 +84,12 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
 /**
  * Whether a push replaces an image that has been missing since the coordinator was restored from a backup. A push for
  * one stack does not replace an image that all stacks share. If the restored state has no image of that name, davit
- * does not know whether the missing image was shared.
+ * may not know whose the missing image was, and trusts any push except that of a confined token.
  */
-function isReplacedBy(state: State, item: MissingItem, { name, stack }: StoredImage): boolean {
+function isReplacedBy(state: State, item: MissingItem, { name, stack, isFromConfinedToken }: StoredImage): boolean {
   if (item.kind !== "image" || !referenceHasName(item.reference, name)) return false;
   if (stack === undefined || stack === item.stack) return true;
+  if (isFromConfinedToken === true) return false;
   return item.stack === undefined && imagesNamed(state, { name }).every((image) => image.stack !== undefined);
 }
 
@@ -103,11 +104,11 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
       throw new DavitError("not_found", `there is no image '${selector.name}' in the cluster`, {
         hint: "list the images: davit image ls",
       });
-    const usedImages = mapImagesToServices(state);
+    const usersOf = imageUserFinder(state);
     const changeSet = new ChangeSet();
     const retainedImages: StoredImage[] = [];
     for (const image of images) {
-      const isNeeded = usedImages.has(image.reference);
+      const isNeeded = usersOf(image).length > 0;
       const untaggedImage = { ...image, isTagged: false };
       if (isNeeded) retainedImages.push(untaggedImage);
       changeSet.addChange(isNeeded ? putImage(untaggedImage) : { op: "delete", kind: "image", id: image.id });
@@ -119,10 +120,10 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
 
 /** Records when images become unused, and deletes those that have been unused for long enough. */
 export function pruneUnusedImages(state: State, nowMs: number): CommandOutcome<void> {
-  const usedImages = mapImagesToServices(state);
+  const usersOf = imageUserFinder(state);
   const changeSet = new ChangeSet();
   for (const { unusedSinceMs, ...image } of state.image.values()) {
-    if (usedImages.has(image.reference)) {
+    if (usersOf(image).length > 0) {
       if (unusedSinceMs !== undefined) changeSet.addChange(putImage(image));
     } else if (unusedSinceMs === undefined || unusedSinceMs > nowMs) {
       changeSet.addChange(putImage({ ...image, unusedSinceMs: nowMs }));
@@ -134,17 +135,29 @@ export function pruneUnusedImages(state: State, nowMs: number): CommandOutcome<v
   return changeSet.finish(undefined);
 }
 
-/** Maps each image reference to the names of the services that use it in a stored version. */
-export function mapImagesToServices(state: State): ReadonlyMap<string, ReadonlySet<string>> {
-  const serviceNames = new Map<string, Set<string>>();
-  for (const { serviceId, spec } of state.serviceVersion.values()) {
+/**
+ * Returns a function that lists the services that need an image for a stored version, sorted by name. If the same image
+ * was pushed several times, a service needs only the one of its own stack, if there is one.
+ */
+export function imageUserFinder(state: State): (image: StoredImage) => readonly string[] {
+  const usesByReference = Map.groupBy(imageUses(state), ({ reference }) => reference);
+  const imagesByReference = Map.groupBy(state.image.values(), ({ reference }) => reference);
+  return ({ reference, stack }) => {
+    const owners = new Set(imagesByReference.get(reference)?.flatMap((image) => image.stack ?? []));
+    const specs = (usesByReference.get(reference) ?? []).map(({ spec }) => spec);
+    const users = specs.filter((spec) => spec.stack === stack || !owners.has(spec.stack ?? ""));
+    return [...new Set(users.map(({ name }) => name))].sort();
+  };
+}
+
+function imageUses(state: State): readonly { readonly reference: string; readonly spec: ServiceSpec }[] {
+  return [...state.serviceVersion.values()].flatMap(({ serviceId, spec }) => {
     // A removed service's versions remain until its last container is gone, but they start no new tasks.
-    if (!state.service.has(serviceId)) continue;
+    if (!state.service.has(serviceId)) return [];
     const { container } = spec.template;
-    for (const image of [container.image, ...storedFoldersOf(container)].filter(isClusterImage))
-      serviceNames.set(image, (serviceNames.get(image) ?? new Set<string>()).add(spec.name));
-  }
-  return serviceNames;
+    const references = [container.image, ...storedFoldersOf(container)].filter(isClusterImage);
+    return references.map((reference) => ({ reference, spec }));
+  });
 }
 
 /**
@@ -152,8 +165,8 @@ export function mapImagesToServices(state: State): ReadonlyMap<string, ReadonlyS
  * use images that exist only on nodes.
  */
 export function imageReferencesToKeep(state: State): ReadonlySet<string> {
-  const images = [...state.image.values(), ...missingImages(state)];
-  return new Set([...images.map(({ reference }) => reference), ...mapImagesToServices(state).keys()]);
+  const images = [...state.image.values(), ...missingImages(state), ...imageUses(state)];
+  return new Set(images.map(({ reference }) => reference));
 }
 
 /**
@@ -169,8 +182,13 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   const matches = visibleImages.filter(
     (image) => (image.isTagged && image.name === name) || shortReference(image.reference) === container.image,
   );
-  const stored = matches.find(({ stack }) => stack !== undefined) ?? matches[0];
-  const image = stored?.reference ?? imageOnlyOnNodes(state, action, spec);
+  const missing = missingImages(state).filter(
+    ({ reference, stack }) => referenceHasName(reference, name) && (stack ?? spec.stack) === spec.stack,
+  );
+  // The stack's own image comes before a shared one, even if a restore has lost it.
+  const isOwnMissing = missing.some(({ stack }) => stack !== undefined);
+  const stored = matches.find(({ stack }) => stack !== undefined) ?? (isOwnMissing ? undefined : matches[0]);
+  const image = stored?.reference ?? imageOnlyOnNodes(state, action, spec, missing);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !imageReferencesToKeep(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
@@ -202,11 +220,14 @@ export function checkStoredFolders(state: State, { name, services }: Pick<StackS
  * only if the nodes have no other image of the same name. Otherwise this function throws: davit does not know which
  * image was pushed last, and the registry's image of that name is a different image.
  */
-function imageOnlyOnNodes(state: State, action: string, spec: ServiceSpec): string | undefined {
+function imageOnlyOnNodes(
+  state: State,
+  action: string,
+  spec: ServiceSpec,
+  lostImages: readonly MissingImage[],
+): string | undefined {
   const name = normalizeImageName(spec.template.container.image);
-  const missing = missingImages(state)
-    .filter(({ reference, stack }) => referenceHasName(reference, name) && (stack ?? spec.stack) === spec.stack)
-    .map(({ reference }) => reference);
+  const missing = lostImages.map(({ reference }) => reference);
   const hasRecord = (image: string): boolean => [...state.image.values()].some(({ reference }) => reference === image);
   const imagesInUse = new Map(
     [...state.service.values()]
@@ -216,13 +237,14 @@ function imageOnlyOnNodes(state: State, action: string, spec: ServiceSpec): stri
   );
   const candidates = new Set([...missing, ...imagesInUse.values()]);
   const image = imagesInUse.get(spec.name) ?? (candidates.size === 1 ? [...imagesInUse.values()][0] : undefined);
+  const stackFlag = lostImages.some(({ stack }) => stack !== undefined) ? ` --stack ${spec.stack}` : "";
   if (image === undefined && candidates.size > 0)
     throwIfInvalid(action, [
       {
         code: "conflict",
         where: spec.name,
         message: `its image ${name} was pushed after the backup that the coordinator was restored from`,
-        hint: `send that image again: davit image push ${name}, or davit deploy --build`,
+        hint: `send that image again: davit image push ${name}${stackFlag}, or davit deploy --build`,
       },
     ]);
   return image;

@@ -2,8 +2,16 @@
 // quantity grow and the quantity ends above its limit. So a stack that is above a limit can still run, be deployed and
 // shrink. A scope is the name of a stack, or a pattern such as `shop-pr*` that matches several stacks. Pure.
 
+import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { MEASURED_KINDS, type MeasuredState, measureStacks, type StackSize, taskCountOf } from "../facts/stack-size.ts";
+import {
+  MEASURED_KINDS,
+  type MeasuredState,
+  measureStacks,
+  selectorOf,
+  type StackSize,
+  taskCountOf,
+} from "../facts/stack-size.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import {
@@ -32,7 +40,7 @@ export function limitSettingsOf({ cluster }: Pick<State, "cluster">): readonly L
 
 /** Measures a stack, or all stacks of a pattern together. Without `scope`, measures what belongs to no stack. */
 export function sizeOfScope(state: MeasuredState, scope: string | undefined): StackSize {
-  return measureStacks(state, (stack) => (scope === undefined ? stack === undefined : matchesStack(scope, stack)));
+  return measureStacks(state, selectorOf(scope));
 }
 
 /**
@@ -41,7 +49,7 @@ export function sizeOfScope(state: MeasuredState, scope: string | undefined): St
  */
 export function withinLimits<Result>(command: Command<Result>, pattern?: string): Command<Result> {
   return (state, context) => {
-    const outcome = command(state, context);
+    const outcome = command(state, pattern === undefined ? context : { ...context, limitedPattern: pattern });
     const stacks = new Set(outcome.changes.flatMap(stacksThatMayGrow));
     if (stacks.size === 0) return outcome;
     const next = measuredStateAfter(state, outcome.changes);
@@ -52,20 +60,24 @@ export function withinLimits<Result>(command: Command<Result>, pattern?: string)
 
 /**
  * Refuses a specification that exceeds a limit by itself. This check only counts tasks and ports, so it is cheap and
- * runs before all other checks.
+ * runs before all other checks. The limit of a `pattern` comes first, because raising that of the stack would not help.
  */
-export function checkRequestedSize(state: State, { name, services }: StackSpec): void {
+export function checkRequestedSize(state: State, { name, services }: StackSpec, pattern: string | undefined): void {
   // Skip services with more than MAX_REPLICAS. Raising the stack's limit would not help them, and a later check reports
   // them with a more fitting error.
   const taskCounts = services.map((spec) => taskCountOf(spec, state)).filter((count) => count <= MAX_REPLICAS);
-  checkGrowth(state, name, {
-    tasks: taskCounts.reduce((sum, count) => sum + count, 0),
-    ports: services.reduce((count, { template }) => count + template.ports.length, 0),
-  });
+  const tasks = taskCounts.reduce((sum, count) => sum + count, 0);
+  const ports = services.reduce((count, { template }) => count + template.ports.length, 0);
+  if (pattern !== undefined) {
+    const others = measureStacks(state, (stack) => stack !== name && matchesStack(pattern, stack));
+    checkGrowth(state, pattern, { tasks: others.tasks + tasks, ports: others.ports + ports });
+  }
+  checkGrowth(state, name, { tasks, ports });
 }
 
 function checkGrowth(state: State, scope: string | undefined, next: Partial<StackSize>): void {
   const settings = limitSettingsOf(state);
+  const isConfined = hasConfinedWriter(state, scope);
   const exceeds = (name: keyof StackSize, limit: number): boolean => {
     const amount = next[name] ?? 0;
     return amount > limit && amount > sizeOfScope(state, scope)[name];
@@ -73,7 +85,7 @@ function checkGrowth(state: State, scope: string | undefined, next: Partial<Stac
   const refusal = (amount: string, limit: string, hint: string): DavitError =>
     new DavitError("too_large", `${describeScope(scope)} would have ${amount}, and the limit is ${limit}`, { hint });
   for (const name of LIMIT_NAMES) {
-    const limit = limitOf(settings, name, scope);
+    const limit = limitOf(settings, name, scope, isConfined);
     if (name === "uploads" || !exceeds(name, limit)) continue;
     const amount = next[name] ?? 0;
     const hint = limitHint(name, amount, scope);
@@ -136,7 +148,7 @@ export function setLimits(
     const changeSet = new ChangeSet();
     changeSet.addChange({ op: "put", kind: "cluster", record: limits.length === 0 ? cluster : { ...cluster, limits } });
     const changed = LIMIT_NAMES.filter((name) => before[name] !== values[name]).map(
-      (name) => `${name} ${formatAmount(name, limitOf(limits, name, stack))}`,
+      (name) => `${name} ${formatAmount(name, limitOf(limits, name, stack, hasConfinedWriter(state, stack)))}`,
     );
     changeSet.addEvent({
       type: "cluster.limits_changed",

@@ -56,12 +56,19 @@ export function removeNetwork(ref: string): Command<undefined> {
     const { id, name } = network;
     const members = [...state.service.values()]
       .filter((service) => specOf(state, service).template.networks.some((one) => one.network === name))
-      .map((service) => (isConfined === true && service.stack !== network.stack ? "another stack" : service.name));
+      .map((service) => (isConfined === true && service.stack !== network.stack ? undefined : service.name));
     if (members.length > 0)
       throw new DavitError(
         "in_use",
-        `cannot remove network ${name}: it is used by ${[...new Set(members)].sort().join(", ")}`,
-        { hint: "first remove the network from those services, or remove them" },
+        `cannot remove network ${name}: it is used by ${[...new Set(members)]
+          .map((one) => one ?? "another stack")
+          .sort()
+          .join(", ")}`,
+        {
+          hint: members.includes(undefined)
+            ? "leave the network as it is, or ask an admin"
+            : "first remove the network from those services, or remove them",
+        },
       );
     const changeSet = new ChangeSet();
     changeSet.remove("network", network);

@@ -14,11 +14,12 @@ import {
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
-import type { State } from "../model/world.ts";
+import { applyChanges, copyState, type State } from "../model/world.ts";
 import { requiresManager } from "../place/constraint.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
+import { awaitRemovedHost, withHostConfirmedDead } from "./volumes/awaited-hosts.ts";
 import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -166,9 +167,13 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
       });
     }
     const changeSet = new ChangeSet();
-    if (cluster !== undefined && wasDeadInBackup) {
+    if (cluster !== undefined) {
       const others = deadInBackupNodeIds.filter((id) => id !== node.id);
-      changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, deadInBackupNodeIds: others } });
+      const next = {
+        ...withHostConfirmedDead(cluster, node.name),
+        ...(wasDeadInBackup && { deadInBackupNodeIds: others }),
+      };
+      if (!deepEqual(next, cluster)) changeSet.addChange({ op: "put", kind: "cluster", record: next });
     }
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
     changeSet.addEvent(nodeEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
@@ -178,9 +183,8 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
 
 /**
  * Confirms that an unknown host will not return. A host is unknown if the coordinator was restored from a backup that
- * was made before the host joined. `unreportedHosts` lists such hosts, because their volume data has not been checked
- * yet. After the confirmation, volumes stop waiting for the host. If it is added again later, its volume data is still
- * compared with the cluster's.
+ * was made before the host joined, or if its node was removed while volumes were on hold. After the confirmation,
+ * volumes stop waiting for the host.
  */
 export function confirmUnknownHostDead(name: string): Command<void> {
   return (state) => {
@@ -188,12 +192,8 @@ export function confirmUnknownHostDead(name: string): Command<void> {
     const { unreportedHosts: hosts = [] } = cluster;
     const dead = hosts.find((host) => host.name === name);
     if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
-    // The host stays in the list, but loses its `hasJoinedAfterBackup` flag.
-    const unreportedHosts = hosts.map((host) =>
-      host === dead ? { name, host: host.host, ...(host.site && { site: host.site }) } : host,
-    );
     const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, unreportedHosts } });
+    changeSet.addChange({ op: "put", kind: "cluster", record: withHostConfirmedDead(cluster, name) });
     changeSet.addEvent({
       type: "node.confirmed_dead",
       subject: { kind: "node", id: name, name },
@@ -221,7 +221,10 @@ export function removeNode(
       ({ name, external }) => external || !removal.deletedVolumeNames.has(name),
     );
     for (const change of nodeRemovalChanges(state, node, removal, nowMs)) changeSet.addChange(change);
-    for (const change of withdrawInvitationOf(state, node.id)) changeSet.addChange(change);
+    // Both change the cluster's record, so the second must start from the result of the first.
+    const [waiting, next] = [awaitRemovedHost(state, node), copyState(state)];
+    applyChanges(next, waiting);
+    for (const change of [...waiting, ...withdrawInvitationOf(next, node.id)]) changeSet.addChange(change);
     const names = remainingVolumes.map(({ name }) => name).join(", ");
     changeSet.addEvent(nodeEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
     return changeSet.finish({ node, remainingVolumes });

@@ -3,6 +3,7 @@
 // gets the first free port, and keeps that port as long as the range includes it. If another service or a program on
 // any host uses a port, the error names that owner. Pure.
 
+import { reservedForOthers } from "../confinement/reserved-after-restore.ts";
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import { nodesAroundTasks } from "../facts/nodes.ts";
 import { nodesForTemplates } from "../place/node-constraints.ts";
@@ -36,6 +37,9 @@ export function assignPublishedPorts(
   const assignedPorts = new Map<string, PublishedPort[]>();
   // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
   for (const isSinglePortPass of [true, false]) {
+    // The grants decide whether a confined token can have a reserved port as a single port.
+    if (isConfined && !isSinglePortPass)
+      for (const port of reservedForOthers(state, stack).ports) listeners.add({ ...port, usedByText: "taken" });
     for (const { name, template } of specs) {
       const currentByTarget = Map.groupBy(currentPorts.get(name) ?? [], ({ target }) => target);
       const assigned = assignedPorts.get(name) ?? [];

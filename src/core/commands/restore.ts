@@ -3,10 +3,12 @@
 
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
+import type { Volume } from "../model/records.ts";
 import type { MissingImage, MissingItem } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command, CommandOutcome } from "./command.ts";
+import { mountsVolume } from "./volumes/volume-users.ts";
 
 export function itemsMissingAfterRestore(state: State): readonly MissingItem[] {
   const [cluster] = state.cluster.values();
@@ -63,7 +65,11 @@ export function dismissRestoreWarnings(): Command<readonly MissingItem[]> {
         hint: "list the cluster's problems: davit status",
       });
     const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "cluster", record: cluster });
+    const possiblyUsedVolumeIds = [...state.volume.values()]
+      .filter((volume) => cluster.possiblyUsedVolumeIds?.includes(volume.id) === true || mayHaveLostUser(state, volume))
+      .map(({ id }) => id);
+    const record = { ...cluster, ...(possiblyUsedVolumeIds.length > 0 && { possiblyUsedVolumeIds }) };
+    changeSet.addChange({ op: "put", kind: "cluster", record });
     changeSet.addEvent({
       type: "coordinator.restore_dismissed",
       subject: { kind: "cluster", id: cluster.id, name: cluster.name },
@@ -71,4 +77,12 @@ export function dismissRestoreWarnings(): Command<readonly MissingItem[]> {
     });
     return changeSet.finish(restore.missing);
   };
+}
+
+function mayHaveLostUser(state: State, volume: Volume): boolean {
+  const lacksChanges = itemsMissingAfterRestore(state).some(
+    (item) =>
+      item.kind === "service" && (item.stack === volume.stack || item.uses?.volumes.includes(volume.name) === true),
+  );
+  return lacksChanges && !state.service.values().some((service) => mountsVolume(state, service, volume));
 }

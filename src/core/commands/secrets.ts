@@ -31,9 +31,10 @@ import { specOf } from "./versions.ts";
 export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: string): Command<Secret> {
   return (state, context) => {
     const { name } = newSecret;
+    throwIfInvalid(`create secret ${name}`, validateStackName(stack));
     if (stack !== undefined)
       context.authorizeStack?.({ name: stack, services: [], volumes: [], networks: [] }, [newSecret]);
-    throwIfInvalid(`create secret ${name}`, [...validateSecretName(name, name), ...validateStackName(stack)]);
+    throwIfInvalid(`create secret ${name}`, validateSecretName(name, name));
     const existing = findSecretByName(state, name);
     if (existing !== undefined && stack !== undefined && existing.stack !== stack)
       throwIfInvalid(`create secret ${name}`, nameTakenErrors(state, existing));

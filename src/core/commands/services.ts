@@ -11,6 +11,7 @@ import type { ServicePatch } from "../../contract/services.ts";
 import { withoutIdleReplicas, desiredReplicas } from "../model/scale.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { checkWithinBounds } from "./checks/check-autoscale.ts";
+import { checkStartable } from "./checks/check-startable.ts";
 import { dependentsToRestart } from "./checks/check-dependencies.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import { findDashboardConflicts } from "./checks/check-ingress.ts";
@@ -93,6 +94,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     const spec =
       patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
+    checkStartable(state, `update ${service.name}`, [spec]);
     if (patch.replicas !== undefined) checkWithinBounds(`update ${service.name}`, spec, patch.replicas);
     const modeChange = describeModeChange(service.mode, spec.mode);
     if (modeChange !== undefined) checkHasOwnReplicas(`update ${service.name}`, spec);

@@ -20,7 +20,7 @@ const MAX_TOKENS = 1_000;
 
 const TOKEN_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9 ._@-]{0,62}$/;
 
-/** Creates a token's record. Throws `invalid_input`, `already_exists` or `too_many`. */
+/** Creates a token's record. Throws `invalid_input`, `already_exists` or `too_large`. */
 export function createToken(request: TokenRequest): Command<UserToken> {
   return (state, { nowMs, newId }) => {
     const prefix = `cannot create token '${request.name}'`;
@@ -43,7 +43,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       });
     }
     if (activeTokens.length >= MAX_TOKENS)
-      throw new DavitError("too_many", `${prefix}: there are ${activeTokens.length} tokens already`, {
+      throw new DavitError("too_large", `${prefix}: there are ${activeTokens.length} tokens already`, {
         hint: "revoke tokens that are not used: davit token ls",
       });
     const { name, role, stack, confined = false } = request;

@@ -10,12 +10,13 @@ import { mountedTogether } from "../commands/volumes/volume-users.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { isValidGrant, reachesOutside, renderGrants } from "../model/grants.ts";
+import { countsInOldTasks, isValidGrant, renderGrants } from "../model/grants.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import type { VolumeBackup } from "../model/volume-backup.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
+import { builtImageViolations } from "./built-images.ts";
 import {
   earlierBackupViolations,
   grantsFor,
@@ -55,7 +56,9 @@ const CHECKED_KINDS: ReadonlySet<RecordKind> = new Set([
 /** Wraps a command so that it throws `forbidden` unless all its changes are allowed. */
 export function confine<Result>(confinement: Confinement, command: Command<Result>): Command<Result> {
   return (before, context) => {
+    let hasFile = false;
     const authorizeStack: CommandContext["authorizeStack"] = (spec, secrets) => {
+      hasFile = true;
       const scope = scopeOf(confinement, before, spec.name);
       throwIfAny(confinement, before, scope, requestViolations(scope, spec, secrets));
     };
@@ -69,10 +72,12 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
       if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
       throwIfAny(confinement, before, scope, [
-        ...stackViolations(after, scope),
+        ...stackViolations(after, scope, before).map((violation) => withVersion(before, after, violation, hasFile)),
         ...replacedVersionViolations(before, after, scope),
         ...changes.flatMap((change) => changeViolations(before, after, scope, change)),
       ]);
+      if (outcome.isBeforeDigestLookup !== true)
+        throwIfAny(confinement, before, scope, builtImageViolations(before, after, scope));
       return rollbackWarnings(before, after, stack);
     });
     return { ...outcome, isConfined: true, result: withWarnings(outcome.result, warnings) };
@@ -127,7 +132,9 @@ function groupByStack(
     });
     for (const stack of new Set(stacks)) {
       if (stack === undefined || !matchesStack(confinement.pattern, stack))
-        throw outsideError(confinement, describeRecord(change));
+        throw change.kind === "volumeTransfer"
+          ? mountedTogetherError(confinement, "the volume")
+          : outsideError(confinement, describeRecord(change));
       const group = byStack.get(stack) ?? [];
       group.push(change);
       byStack.set(stack, group);
@@ -140,16 +147,21 @@ function groupByStack(
  * Throws `forbidden` if the change sends a volume to another node, while a service mounts it together with a volume of
  * another stack. That service could not run any more, because a task needs all of its volumes on one node.
  */
-function checkStaysWithOthersVolumes({ token, pattern }: Confinement, state: State, change: Change): void {
+function checkStaysWithOthersVolumes(confinement: Confinement, state: State, change: Change): void {
   if (change.op !== "put" || (change.kind !== "volumePin" && change.kind !== "volumeBackup")) return;
   const volume = state.volume.get(change.record.id);
   const present = dataNodesOf(state.volumePin.get(change.record.id));
   const wanted = change.kind === "volumePin" ? dataNodesOf(change.record) : restoreTargetsOf(change.record);
   if (volume === undefined || wanted.every((id) => present.includes(id))) return;
-  if (mountedTogether(state, volume).every((id) => matchesStack(pattern, state.volume.get(id)?.stack))) return;
-  throw new DavitError(
+  if (mountedTogether(state, volume).every((id) => matchesStack(confinement.pattern, state.volume.get(id)?.stack)))
+    return;
+  throw mountedTogetherError(confinement, volume.name);
+}
+
+function mountedTogetherError({ token }: Confinement, volume: string): DavitError {
+  return new DavitError(
     "forbidden",
-    `permission denied: the token '${token}' is confined, and a service needs ${volume.name} on the same node as a volume of another stack`,
+    `permission denied: the token '${token}' is confined, and a service needs ${volume} on the same node as a volume of another stack`,
     { hint: "leave the volume on its node, or ask an admin" },
   );
 }
@@ -174,19 +186,44 @@ function requiresGrantCheck(before: State, changes: readonly Change[]): boolean 
   });
 }
 
-/** Whether the change stops a service, scales it to zero, suspends its runs, or only turns its maintenance page on or off. */
+/** Whether the change stops a service, scales it to zero, suspends or cancels its runs, or only turns its maintenance page on or off. */
 function needsNoGrant(before: Service | undefined, after: Service): boolean {
   if (after.version !== before?.version) return false;
   const isScaledToZero = after.mode.kind === "replicated" && after.mode.replicas === 0;
   const isSuspended = after.job?.suspended === true && before.job?.suspended !== true;
   const switchesMaintenance = after.maintenance !== before.maintenance;
-  return after.stopped === true || isScaledToZero || isSuspended || switchesMaintenance;
+  const cancelsRuns =
+    after.runsToCancel !== before.runsToCancel && deepEqual(withoutCancellations(after), withoutCancellations(before));
+  return after.stopped === true || isScaledToZero || cancelsRuns || isSuspended || switchesMaintenance;
+}
+
+function withoutCancellations({ runsToCancel: _runs, updatedAtMs: _at, index: _index, ...rest }: Service): object {
+  return rest;
+}
+
+/**
+ * Says which version has the setting if the user would look for it in vain: in the running service during a rollback, or
+ * in the request's Compose file, which has passed its own check.
+ */
+function withVersion(before: State, after: State, violation: Violation, hasFile: boolean): Violation {
+  const service = [...after.service.values()].find(({ name }) => name === violation.where);
+  if (service === undefined || violation.isInEarlierVersion === true) return violation;
+  const { id, name, version } = service;
+  if (before.service.get(id)?.version === version)
+    return hasFile ? { ...violation, what: `in its deployed version ${version} ${violation.what}` } : violation;
+  if (!before.serviceVersion.has(versionKey(id, version))) return violation;
+  return {
+    ...violation,
+    what: `in version ${version}, to which this would return, ${violation.what}`,
+    remedy: `choose another version from davit rollout history ${name} for davit service rollback ${name} --to N`,
+  };
 }
 
 /** Checks what `stackViolations` does not reach: records that no service of the stack uses. */
 function changeViolations(before: State, after: State, scope: StackScope, change: Change): readonly Violation[] {
   if (change.op === "delete") return [];
-  if (change.kind === "network") return networkViolations(scope, change.record);
+  // A stack can always give up a network that other stacks go on using.
+  if (change.kind === "network") return change.record.isKeptForOthers ? [] : networkViolations(scope, change.record);
   if (change.kind === "secret") return secretViolations(scope, change.record);
   const ids = change.kind === "volumeTransfer" ? change.record.volumeIds : [change.record.id];
   return ids
@@ -235,7 +272,6 @@ function withWarnings<Result>(result: Result, warnings: readonly string[]): Resu
 }
 
 function describeRecord(change: Change): string {
-  if (change.kind === "volumeTransfer") return "the place of a volume";
   return change.op === "put" && "name" in change.record ? `the ${change.kind} ${change.record.name}` : "something";
 }
 
@@ -274,11 +310,11 @@ function throwIfAny({ token }: Confinement, state: State, scope: StackScope, vio
 }
 
 function refusalHint(state: State, scope: StackScope, violations: readonly Violation[]): string {
-  // A token cannot replace a version that reaches outside its stack, so deploying without the setting is not enough.
+  // A token cannot replace a version whose old tasks it could misuse, so deploying without the setting is not enough.
   const stored = stackViolations(state, scope);
-  const deployed = new Set(grantsFor(stored).filter(reachesOutside));
-  const needsRemoval = ({ grant = "", isInEarlierVersion }: Violation): boolean =>
-    isInEarlierVersion === true || deployed.has(grant);
+  const deployed = new Set(grantsFor(stored).filter(countsInOldTasks));
+  const needsRemoval = ({ grant = "", isInEarlierVersion, isOnlyRemedy }: Violation): boolean =>
+    isOnlyRemedy !== true && (isInEarlierVersion === true || deployed.has(grant));
   // If only the stored earlier versions are in the way, somebody has already deployed the stack without the setting.
   const current = new Set(grantsFor(stored.filter(({ isInEarlierVersion }) => isInEarlierVersion !== true)));
   const isBeingReplaced = violations.every(
@@ -287,11 +323,15 @@ function refusalHint(state: State, scope: StackScope, violations: readonly Viola
   const removal = isBeingReplaced
     ? "wait until the tasks of that version have stopped. If its update does not end, ask an admin to finish it, or remove the service with davit service rm"
     : "remove the service with davit service rm, wait until its tasks have stopped, and deploy without this";
-  const general = violations.some(needsRemoval) ? removal : "deploy without this";
-  const remedies = [...new Set(violations.map((one) => (needsRemoval(one) ? general : (one.remedy ?? general))))].join(
-    ", and ",
+  const own = [...new Set(violations.map((one) => (needsRemoval(one) ? undefined : one.remedy)))];
+  // Advice with an exception adds nothing to the same advice without one.
+  const specific = own.filter(
+    (text) => text !== undefined && !own.some((other) => text.startsWith(`${other}, unless`)),
   );
-  const grants = grantsFor(violations).filter(isValidGrant);
+  const omission = specific.length === 0 ? "deploy without this" : "deploy without the other settings";
+  const general = violations.some(needsRemoval) ? removal : omission;
+  const remedies = [...specific, ...(own.includes(undefined) ? [general] : [])].join(", and ");
+  const grants = grantsFor(violations.filter(({ isOnlyRemedy }) => isOnlyRemedy !== true)).filter(isValidGrant);
   if (grants.length === 0) return remedies;
   return `${remedies}, or ask an admin for: davit grant add ${scope.stack} ${renderGrants(grants)}`;
 }

@@ -4,6 +4,7 @@
 
 import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import { isServerlessFunction, stopTimeoutMs } from "../model/function.ts";
+import { grantOf } from "../model/grants.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
 import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
@@ -43,9 +44,10 @@ export function own(kind: NamedKind): Rule<string> {
     if (kind === "volume" && !VOLUME_NAME.test(name))
       return [{ what: `uses the volume ${name}, which has an invalid name`, remedy: "give the volume another name" }];
     const required = requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
-    // A short name of a service is usually a mistyped service of the same file.
-    const isShortName = kind === "service" && !name.includes("_");
-    return isShortName ? required.map((one) => ({ ...one, remedy: "name a service of this Compose file" })) : required;
+    // The name of a service is often a mistyped service of the same file.
+    return kind === "service"
+      ? required.map((one) => ({ ...one, remedy: "name a service of this Compose file" }))
+      : required;
   };
 }
 
@@ -88,18 +90,17 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   // A program runs directly on the node. Even in its sandbox it can read the node's /etc and /opt. To leave the
   // sandbox, it also needs `privileged`.
   if (isProgram({ image })) return requireGrant("is a program, which can read files of its node", "program");
-  if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
+  if (IMAGE_ID.test(image))
+    return [{ what: `names its image by the ID ${image}`, remedy: "write the image's name and tag" }];
   const stored = isClusterImage(image);
-  const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");
-  if (stored)
-    return scope.ownsImage(image)
-      ? []
-      : requireGrant(`uses the image ${name}, which was not pushed for it`, "image", name);
+  const name = grantedNameOf(image);
+  if (stored) return scope.ownsImage(image) ? [] : [notPushed(image, scope)];
   // Another spelling of the host could still name a stored image on a node.
   const registry = registryOf(image);
   if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
   if (registry === "docker.io" && !HUB_NAME.test(splitDigest(image).name))
     return refused(`uses the image ${image}, which cannot be an image of Docker Hub`);
+  if (registry === "docker.io" && scope.mayGetOthersImage(image)) return [notPushed(image, scope)];
   const isOfficial = registry === "docker.io" && !name.includes("/");
   if (scope.hasLoginFor(registry) && !isOfficial)
     return requireGrant(`pulls ${name} with the cluster's login to ${registry}`, "image", name);
@@ -108,6 +109,34 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   return registry === "docker.io"
     ? []
     : requireGrant(`pulls ${name} from another registry than Docker Hub`, "image", name);
+}
+
+function notPushed(image: string, scope: StackScope): RequiredGrant {
+  const name = grantedNameOf(image);
+  const grant = grantOf("image", name);
+  const command = `davit image push --stack ${scope.stack} IMAGE`;
+  if (!scope.hasLostImage(image))
+    return {
+      what: `uses the image ${name}, which was not pushed for it`,
+      grant,
+      remedy: `push your own image with ${command}`,
+    };
+  const what = `uses the image ${name}, which must be pushed again after a restore`;
+  return { what, grant, remedy: `push the same image with ${command}`, isOnlyRemedy: true };
+}
+
+/** Returns the name that an `image=` grant has for this image. */
+export function grantedNameOf(image: string): string {
+  return normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");
+}
+
+/** If the same folder is granted read-only or without the final slash, the remedy says how to write the mount. */
+function bindRule(path: string, isReadOnly: boolean, { grants }: StackScope): readonly RequiredGrant[] {
+  const plain = path.replace(/(?<=.)\/+$/, "");
+  const granted = [plain, `${plain}:ro`].find((value) => grants.includes(grantOf("bind", value)));
+  const remedy = `mount it as ${plain}:TARGET${granted === plain ? "" : ":ro"}, which is granted`;
+  const grant = grantOf("bind", isReadOnly ? `${path}:ro` : path);
+  return [{ what: `mounts ${path} of its node`, grant, ...(granted !== undefined && { remedy }) }];
 }
 
 const mountRule = kinds<Mount>({
@@ -123,10 +152,10 @@ const mountRule = kinds<Mount>({
   bind: {
     // A grant names one exact path. Below a granted folder, a container could create a link to anywhere and mount that.
     // A grant for a read-only mount ends in `:ro`, so a writable path must not.
-    source: (path, _scope, { readOnly }) =>
+    source: (path, scope, { readOnly }) =>
       path.endsWith(":ro")
         ? refused(`mounts ${path} of its node, but a path cannot end in :ro`)
-        : requireGrant(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
+        : bindRule(path, readOnly, scope),
     target: "allowed",
     readOnly: "allowed",
     createSource: "allowed",

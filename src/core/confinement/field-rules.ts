@@ -12,10 +12,14 @@ export type RequiredGrant = {
   readonly what: string;
   /** The grant that allows the setting. Absent if no grant does. */
   readonly grant?: string;
+  /** The object that the setting names, written like a grant. Only for a setting that no grant allows. */
+  readonly object?: string;
   /** Set if a grant with a `*` is not enough. */
   readonly isExact?: true;
   /** What the user can do instead of asking for the grant. Default: deploy without the setting. */
   readonly remedy?: string;
+  /** Set if `remedy` also helps a running service, so that the hint proposes neither its removal nor the grant. */
+  readonly isOnlyRemedy?: true;
 };
 
 export type Rule<Value> = (value: Value, scope: StackScope) => readonly RequiredGrant[];

@@ -12,6 +12,7 @@ import { fitsOneStack, visibleGrants } from "./stack-scope.ts";
 /** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;
 
+const USED_BY_OTHERS_HINT = "another stack uses it, so leave it as it is, or ask an admin";
 const HIDDEN = "(hidden)";
 /** A name, without the suffix of a task or a replica's volume. */
 const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
@@ -29,9 +30,12 @@ const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume res
 const EARLIER_BACKUPS_ADVICE = /If the volume lacks that data: davit volume restore (\S+)\. .*? --force/;
 /** Matches why a hidden service cannot follow its volume to a node. The reason quotes that service's constraints. */
 const REASON_OF_HIDDEN_SERVICE = /\(hidden\) cannot run there:.*/s;
+/** Matches a recommended command that has a hidden name among its arguments, so that nobody could run it. */
+const COMMAND_WITH_HIDDEN_NAME =
+  /davit (?:service|volume|stack|secret|network|job|rollout|node|grant|image|logs|ps)(?: (?!or |and )[\w=/-]+){0,5}[ =]\(hidden\)(?:(?! or | and |[.,;:)](?: |$)).)*/g;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND =
-  /davit (standby add|node (add|update|drain)|secret create(?! --stack)|certificate add|upgrade)|--from PLACE/;
+  /davit (standby add|node (add|update|label|activate|drain|confirm-dead)|secret create(?! --stack)|certificate (add|renew)|upgrade)|--from PLACE/;
 
 /** Returns the words of a text that could be names of objects. */
 export function namesIn(text: string): readonly string[] {
@@ -77,6 +81,7 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
         .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
           isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
         )
+        .replaceAll(COMMAND_WITH_HIDDEN_NAME, "(a command for another stack: ask an admin)")
         .replace(REASON_OF_HIDDEN_SERVICE, "a service of another stack needs the volume, and cannot run there"),
     ),
   );
@@ -89,9 +94,12 @@ export function addressFilter(state: State, pattern: string): TextFilter {
 
 /** Adds a note to each text that recommends a command which a confined token cannot run. */
 export const withAdminNotes: TextFilter = filterOf((text) => {
-  if (!ADMIN_COMMAND.test(text)) return text;
+  const [command] = ADMIN_COMMAND.exec(text) ?? [];
+  if (command === undefined) return text;
+  // The token can follow the advice before the "or".
+  const action = text.includes(`, or ${command}`) ? `use ${command}` : "do this";
   const exception = text.includes("davit secret create") ? ", except with --stack for a secret of its own" : "";
-  return `${text} (ask an admin: a confined token cannot do this${exception})`;
+  return `${text} (ask an admin: a confined token cannot ${action}${exception})`;
 });
 
 function grantsOfPattern(state: State, pattern: string): readonly string[] {
@@ -129,9 +137,13 @@ function filterOf(change: (text: string) => string): TextFilter {
 
 /** Returns the error with filtered texts. An error that the filter does not change keeps its class. */
 export function filteredError(error: unknown, filter: TextFilter): unknown {
-  if (!(error instanceof DavitError)) return error;
+  // A refusal for a missing grant only repeats the stack's own settings.
+  if (!(error instanceof DavitError) || error.code === "forbidden") return error;
   const texts = { message: error.message, hint: error.hint, details: error.details };
   const filtered = filter(texts);
   if (deepEqual(texts, filtered)) return error;
-  return new DavitError(error.code, filtered.message, { ...filtered, kind: error.kind });
+  // The usual advice is to remove or stop what uses the object, which the token cannot do for another stack.
+  const isUsedByOthers = error.code === "in_use" && filtered.message !== texts.message;
+  const hint = isUsedByOthers ? USED_BY_OTHERS_HINT : filtered.hint;
+  return new DavitError(error.code, filtered.message, { ...filtered, hint, kind: error.kind });
 }

@@ -68,7 +68,7 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
   const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
   const required = repositories
-    .flatMap((one) => repositoryRule(one, usedSettings?.sshKey))
+    .flatMap((one) => repositoryRule(one, scope, usedSettings?.sshKey))
     .map((one) => ({ remedy, ...one }));
   return findMissingGrants(scope, `volume ${volume.name}`, required);
 }
@@ -123,11 +123,12 @@ function requestedVolumeViolations(scope: StackScope, volume: VolumeSpec): reado
   );
 }
 
-/** Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can reach. */
-export function stackViolations(state: State, scope: StackScope): readonly Violation[] {
-  const versions = [...state.service.values()]
-    .filter(({ stack }) => stack === scope.stack)
-    .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version)) ?? []);
+/**
+ * Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can reach. If `state` is
+ * the result of a request, `before` is the state that stays when the request is refused.
+ */
+export function stackViolations(state: State, scope: StackScope, before = state): readonly Violation[] {
+  const versions = currentVersions(state, scope.stack);
   const mounted = new Set(
     versions.flatMap(({ spec }) =>
       spec.template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : [])),
@@ -143,9 +144,15 @@ export function stackViolations(state: State, scope: StackScope): readonly Viola
     }),
     ...volumes.flatMap((volume) => volumeViolations(scope, volume)),
     ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) =>
-      earlierVersionViolations(scope, one, "earlier"),
+      earlierVersionViolations(scope, one, describeEarlierVersion(before, state, one)),
     ),
   ];
+}
+
+function describeEarlierVersion(before: State, after: State, { serviceId, version }: ServiceVersion): string {
+  return !after.service.has(serviceId) && before.service.get(serviceId)?.version === version
+    ? `would still run while this removes it, and in its deployed version ${version}`
+    : `in its earlier version ${version}`;
 }
 
 /** Checks the service versions that a change replaces. The planner starts their tasks until the rollout ends. */
@@ -155,7 +162,7 @@ export function replacedVersionViolations(before: State, after: State, scope: St
       ({ id, stack, version }) => stack === scope.stack && (after.service.get(id)?.version ?? version) !== version,
     )
     .flatMap(({ id, version }) => before.serviceVersion.get(versionKey(id, version)) ?? [])
-    .flatMap((version) => earlierVersionViolations(scope, version, "deployed"));
+    .flatMap((version) => earlierVersionViolations(scope, version, `in its deployed version ${version.version}`));
 }
 
 /**
@@ -163,18 +170,36 @@ export function replacedVersionViolations(before: State, after: State, scope: St
  * starts more of them, and the service's new tasks are on their networks too. A deployment can still remove other
  * settings, such as a port.
  */
-function earlierVersionViolations(
-  scope: StackScope,
-  version: ServiceVersion,
-  adjective: "deployed" | "earlier",
-): readonly Violation[] {
+function earlierVersionViolations(scope: StackScope, version: ServiceVersion, prefix: string): readonly Violation[] {
   return versionViolations(scope, version)
     .filter(({ grant }) => grant !== undefined && countsInOldTasks(grant))
     .map((one) => ({
       ...one,
-      what: `${one.what} in its ${adjective} version ${version.version}`,
+      what: `${prefix} ${one.what}`,
       isInEarlierVersion: true,
     }));
+}
+
+export function currentVersions(state: State, stack: string): readonly ServiceVersion[] {
+  return [...state.service.values()]
+    .filter((service) => service.stack === stack)
+    .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version)) ?? []);
+}
+
+/** Returns the current versions of the stack's services, and the earlier ones that have tasks or can get some. */
+export function versionsInUse(state: State, stack: string): readonly ServiceVersion[] {
+  const current = currentVersions(state, stack);
+  // A version that changes only routes or the like keeps the tasks, which then count as its own.
+  const hasOldTasks = ({ serviceId, templateHash }: ServiceVersion): boolean =>
+    !current.some((one) => one.serviceId === serviceId && one.templateHash === templateHash);
+  return [...current, ...earlierVersionsInUse(state, stack, new Set(current)).filter(hasOldTasks)];
+}
+
+/** Returns all grants that the stack lacks, also for settings of old tasks that do not stop a token's deployment. */
+export function missingGrantsOf(state: State, stack: string): readonly string[] {
+  const scope = new StackScope(state, stack);
+  const ofVersions = versionsInUse(state, stack).flatMap((version) => versionViolations(scope, version));
+  return grantsFor([...stackViolations(state, scope), ...ofVersions]);
 }
 
 function earlierVersionsInUse(state: State, stack: string, current: ReadonlySet<ServiceVersion>): ServiceVersion[] {

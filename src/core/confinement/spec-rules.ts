@@ -92,14 +92,16 @@ const healthRule = fields<HealthSpec>({
 });
 
 const portRule = fields<PortSpec>({
-  published: ({ from, to }, scope, { protocol }) => {
+  published: ({ from, to }, scope, { protocol, mode }) => {
     const suffix = protocol === "udp" ? "/udp" : "";
     const ports = `${from}${to === from ? "" : `-${to}`}${suffix}`;
     const grant = grantOf("port", ports);
     // In host mode, two services can publish the same port. The second would take over the port once the first stops.
     if (!isGranted(scope.grants, grant)) return requireGrant(`publishes port ${ports}`, "port", ports);
+    // In the other mode, `assignPublishedPorts` skips the reserved ports of a range.
+    const reserved = mode === "host" ? scope.reservedPortsIn({ from, to }, protocol) : [];
     if (from !== to)
-      return scope.othersHostPortsIn({ from, to }, protocol).map((port) => ({
+      return [...scope.othersHostPortsIn({ from, to }, protocol), ...reserved].map((port) => ({
         what: `publishes a port of ${ports}, and ${port} is also used outside the stack`,
         grant: grantOf("port", `${port}${suffix}`),
         isExact: true,
@@ -262,11 +264,18 @@ export const serviceRule = fields<ServiceSpec>({
   rebalance: "allowed",
 });
 
-export function repositoryRule(repository: string, sshKey: string | undefined): readonly RequiredGrant[] {
+export function repositoryRule(
+  repository: string,
+  { grants }: StackScope,
+  sshKey: string | undefined,
+): readonly RequiredGrant[] {
   // Without a key, ssh would offer the keys of the node's root user.
   const lacksKey = parseRepository(repository)?.kind === "sftp" && sshKey === undefined;
+  const plain = repository.replace(/\/+$/, "");
+  const granted = [plain, `${plain}/`].find((value) => grants.includes(grantOf("backup", value)));
+  const remedy = granted === undefined ? {} : { remedy: `write the repository as ${granted}, which is granted` };
   return [
-    ...requireGrant(`uses the backup repository ${repository}`, "backup", repository),
+    { what: `uses the backup repository ${repository}`, grant: grantOf("backup", repository), ...remedy },
     ...(lacksKey
       ? [{ what: "has no key for its SFTP server", remedy: "set repository and ssh_key in x-davit.backup" }]
       : []),
@@ -285,11 +294,12 @@ function backupSecretRule(name: string, scope: StackScope): readonly RequiredGra
 }
 
 const backupRule = fields<BackupSpec>({
-  repository: (repository, _scope, { sshKey }) => repositoryRule(repository, sshKey),
+  repository: (repository, scope, { sshKey }) => repositoryRule(repository, scope, sshKey),
   schedule: scheduleRule,
   verify: scheduleRule,
   keep: fields({ last: "allowed", daily: "allowed", weekly: "allowed", monthly: "allowed" }),
-  service: (name, scope) => (scope.owns("service", name) ? [] : refused(`runs backup commands in ${name}`)),
+  service: (name, scope) =>
+    scope.owns("service", name) ? [] : [{ what: `runs backup commands in ${name}`, object: grantOf("service", name) }],
   before: "allowed",
   after: "allowed",
   password: backupSecretRule,
@@ -310,7 +320,12 @@ export function declaredNameRule(kind: NamedKind, name: string, scope: StackScop
   if (scope.isTaken(kind, name)) {
     const canBeShared = kind !== "service" && isGranted(scope.grants, grantOf(kind, name));
     const what = "has a name that is taken outside the stack";
-    return [{ what, remedy: canBeShared ? `write 'external: true' to use that ${kind}, or ${remedy}` : remedy }];
+    return [
+      {
+        what,
+        remedy: canBeShared ? `write 'external: true' to use that ${kind} in a Compose file, or ${remedy}` : remedy,
+      },
+    ];
   }
   const what = name.startsWith(`${scope.stack}_`)
     ? "has a name that is reserved outside the stack"
@@ -323,7 +338,12 @@ function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): re
   // A volume that is created as external was made by somebody else, whatever its name.
   if (volume.external) return requireGrant("is not the stack's own", "volume", name);
   if (name.startsWith(`${scope.stack}_`) && scope.isUnclaimedVolume(name))
-    return [{ what: "belongs to no stack since a restore", remedy: "ask an admin to deploy the stack once" }];
+    return [
+      {
+        what: "belongs to no stack since a restore",
+        remedy: "ask an admin to check whose data it has, and to deploy that stack once",
+      },
+    ];
   // The agent would refuse the task, but agents of 0.2.0 would use the removed volume's driver settings.
   if (!hasDriverSettings(volume) && scope.hasLeftoverDriver(name))
     return [

@@ -1,17 +1,21 @@
 // Decides which services, volumes, networks, secrets, configs, images and host names are a stack's own. An existing object
 // belongs to the stack in its record. A new object belongs to the stack whose name is the prefix of the object's name.
+// A volume, network or secret without that prefix is never the stack's own.
 // A confined token (an API token restricted to certain stacks) may use only a stack's own objects, unless an admin has
 // given the stack a grant (a permission) for another object. Pure.
 
+import { itemsMissingAfterRestore, missingImages } from "../commands/restore.ts";
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import type { StackGrants } from "../model/grants.ts";
+import { normalizeImageName, splitDigest } from "../model/image.ts";
 import { coversHost, type IngressSpec } from "../model/ingress.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
 import type { Cluster } from "../model/records.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { type Reserved, reservedForOthers } from "./reserved-after-restore.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
 type OwnedKind = NamedKind | "config";
@@ -25,6 +29,7 @@ export class StackScope {
   readonly #owners = new Map<OwnedKind, ReadonlyMap<string, string | undefined>>();
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
+  readonly #reserved: Reserved;
   #hostPorts: readonly PortSpec[] | undefined;
   #routes: DeployedRoutes | undefined;
   #ports: { readonly own: ReadonlySet<string>; readonly others: ReadonlySet<string> } | undefined;
@@ -34,6 +39,7 @@ export class StackScope {
     this.stack = stack;
     this.grants = grantsOf(state, stack);
     this.#state = state;
+    this.#reserved = reservedForOthers(state, stack);
     this.#longerPrefixes = knownStacks(state)
       .filter((other) => other.startsWith(`${stack}_`))
       .map((other) => (other.endsWith("*") ? other.slice(0, -1) : `${other}_`));
@@ -41,12 +47,21 @@ export class StackScope {
 
   owns(kind: OwnedKind, name: string): boolean {
     if (kind === "secret" && name === PASSWORD_SECRET) return false;
+    const hasPrefix = name.startsWith(`${this.stack}_`);
+    // The stack may have created the object under a grant. It needs that grant for as long as it uses the name.
+    if (!hasPrefix && kind !== "service" && kind !== "config") return false;
     const owners = this.#ownersOf(kind);
     if (owners.has(name)) return owners.get(name) === this.stack;
-    return name.startsWith(`${this.stack}_`) && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
+    if (kind !== "config" && this.#reserved.names[kind].includes(name)) return false;
+    return hasPrefix && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
   }
 
-  /** Like `owns`, but false for a name that no object has yet. */
+  /** Whether an object has this name, and is shared, external or another stack's. */
+  isOthers(kind: NamedKind, name: string): boolean {
+    return this.#ownersOf(kind).has(name) && !this.ownsExisting(kind, name);
+  }
+
+  /** Whether the stack has created an object of this name, even one whose name needs a grant. */
   ownsExisting(kind: OwnedKind, name: string): boolean {
     return this.#ownersOf(kind).get(name) === this.stack;
   }
@@ -56,9 +71,10 @@ export class StackScope {
     return dashboardOf(this.#state)?.host === host;
   }
 
-  /** Whether an object outside this stack has this name. The stack then cannot declare the name, even with a grant. */
+  /** Whether an external object or another stack's has this name. The stack then cannot declare it, even with a grant. */
   isTaken(kind: NamedKind, name: string): boolean {
-    return [...this.#state[kind].values()].some((record) => record.name === name && record.stack !== this.stack);
+    if (this.#reserved.names[kind].includes(name) && !this.#ownersOf(kind).has(name)) return true;
+    return [...this.#state[kind].values()].some((record) => record.name === name) && !this.ownsExisting(kind, name);
   }
 
   /** Whether a restore has found or created this volume, and no stack has been deployed with it since. */
@@ -68,10 +84,29 @@ export class StackScope {
 
   /** Whether the image was pushed for this stack. After a restore, only the nodes may still have it. */
   ownsImage(reference: string): boolean {
-    const [cluster] = this.#state.cluster.values();
-    const missing = (cluster?.restore?.missing ?? []).filter((item) => item.kind === "image");
-    return [...this.#state.image.values(), ...missing].some(
+    return [...this.#state.image.values(), ...missingImages(this.#state)].some(
       (image) => image.reference === reference && image.stack === this.stack,
+    );
+  }
+
+  /** Whether a restore has lost the record of the image, and no node has said that it is one stack's. */
+  hasLostImage(reference: string): boolean {
+    return missingImages(this.#state).some((image) => image.reference === reference && image.stack === undefined);
+  }
+
+  /**
+   * Whether an admin has pushed an image with this name and tag, but not for this stack. If it was built on a node,
+   * Docker has it there under that name. Returns false for an image that this stack has already deployed, so that a later
+   * push cannot block this stack. built-images.ts protects the images of confined tokens.
+   */
+  mayGetOthersImage(image: string): boolean {
+    const name = hubNameOf(image);
+    const named = [...this.#state.image.values()].filter((one) => one.name === name);
+    if (named.some((one) => one.stack === this.stack && one.isTagged && name === normalizeImageName(image)))
+      return false;
+    return (
+      named.some((one) => one.stack !== this.stack && one.isFromConfinedToken !== true) &&
+      !deployedSpecs(this.#state, this.stack, true).some(({ template }) => template.container.image === image)
     );
   }
 
@@ -100,7 +135,8 @@ export class StackScope {
   /** Whether another stack or the dashboard has a route that overlaps with this host name. */
   isServedOutside(host: string): boolean {
     const { others } = (this.#routes ??= deployedRoutes(this.#state, this.stack));
-    return others.some((route) => coversHost(host, route.host) || coversHost(route.host, host));
+    const overlaps = (other: string): boolean => coversHost(host, other) || coversHost(other, host);
+    return others.some((route) => overlaps(route.host)) || this.#reserved.hosts.some(overlaps);
   }
 
   /** Whether another stack publishes this port and this stack does not yet. Stopped services count too. */
@@ -113,7 +149,8 @@ export class StackScope {
           .map((one) => `${one.published.from}/${one.protocol}`),
       );
     const { own, others } = (this.#ports ??= { own: portsOf(true), others: portsOf(false) });
-    return others.has(`${port}/${protocol}`) && !own.has(`${port}/${protocol}`);
+    const isReserved = this.#reserved.ports.some((one) => one.published === port && one.protocol === protocol);
+    return (isReserved || others.has(`${port}/${protocol}`)) && !own.has(`${port}/${protocol}`);
   }
 
   /**
@@ -128,11 +165,28 @@ export class StackScope {
     return [...new Set(ports.filter((port) => from <= port && port <= to))];
   }
 
+  /** Returns the ports of other stacks' lost services in this range, except those that this stack can already get. */
+  reservedPortsIn(range: PortSpec["published"], protocol: string): readonly number[] {
+    const reserved = this.#reserved.ports.filter((one) => one.protocol === protocol && isInRange(range, one.published));
+    if (reserved.length === 0) return [];
+    const own = deployedSpecs(this.#state, this.stack, true)
+      .flatMap(({ template }) => template.ports)
+      .filter((one) => one.mode === "host" && one.protocol === protocol);
+    return reserved
+      .map(({ published }) => published)
+      .filter((port) => !own.some((one) => isInRange(one.published, port)));
+  }
+
   #ownersOf(kind: OwnedKind): ReadonlyMap<string, string | undefined> {
     const owners = this.#owners.get(kind) ?? new Map(ownerEntries(this.#state, kind));
     this.#owners.set(kind, owners);
     return owners;
   }
+}
+
+/** Returns the name and tag of an image of Docker Hub, without any spelling of the host. */
+export function hubNameOf(image: string): string {
+  return normalizeImageName(splitDigest(image).name.replace(/^[^/]+\.[^/]+\//, ""));
 }
 
 /** Returns the current specifications of the stack's services, or of all other services. */
@@ -146,10 +200,12 @@ function deployedSpecs(state: State, stack: string, isOwn: boolean): readonly Se
 function hostPortsOutside(others: readonly PortSpec[], own: readonly PortSpec[]): readonly PortSpec[] {
   return others.filter(
     ({ mode, protocol, published: { from, to } }) =>
-      mode === "host" &&
-      from === to &&
-      !own.some((one) => one.protocol === protocol && one.published.from <= from && from <= one.published.to),
+      mode === "host" && from === to && !own.some((one) => one.protocol === protocol && isInRange(one.published, from)),
   );
+}
+
+function isInRange({ from, to }: PortSpec["published"], port: number): boolean {
+  return from <= port && port <= to;
 }
 
 function deployedRoutes(state: State, stack: string): DeployedRoutes {
@@ -173,12 +229,13 @@ export function visibleGrants({ stackGrants = [] }: Cluster, pattern: string): r
   return stackGrants.filter(({ stack }) => patternsOverlap(pattern, stack));
 }
 
-/** Returns the names and patterns of the stacks that have an object or a token. */
+/** Returns the names and patterns of the stacks that have an object or a token, or that a restore has found missing. */
 function knownStacks(state: State): readonly string[] {
   const records = [state.service, state.volume, state.network, state.secret, state.userToken].flatMap(
     (byId): readonly { readonly stack?: string }[] => [...byId.values()],
   );
-  return [...new Set([...records, ...namedConfigsOf(state)].flatMap(({ stack }) => stack ?? []))];
+  const items = [...records, ...namedConfigsOf(state), ...itemsMissingAfterRestore(state)];
+  return [...new Set(items.flatMap(({ stack }) => stack ?? []))];
 }
 
 /**

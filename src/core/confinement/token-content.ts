@@ -7,11 +7,12 @@ import { throwIfInvalid, validationError, type ValidationError } from "../comman
 import type { Command, SuppliedSpecs } from "../commands/command.ts";
 import { currentVersion } from "../commands/versions.ts";
 import { backupHooksOf } from "../commands/volumes/backup-hooks.ts";
+import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
 import { declaredVolumeName, templateMounts } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { reachesOutside, renderGrants } from "../model/grants.ts";
-import { shortReference } from "../model/image.ts";
+import { isClusterImage, shortReference } from "../model/image.ts";
 import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
@@ -57,8 +58,9 @@ function changedStacks(change: Change): readonly (string | undefined)[] {
   return change.op === "put" && (change.kind === "service" || change.kind === "volume") ? [change.record.stack] : [];
 }
 
-function hasTokenContent({ serviceVersion, image, volume }: State): boolean {
+function hasTokenContent({ serviceVersion, image, volume, userToken }: State): boolean {
   return (
+    userToken.values().some(({ confined }) => confined) ||
     serviceVersion.values().some(({ isFromConfinedToken }) => isFromConfinedToken) ||
     image.values().some(({ isFromConfinedToken }) => isFromConfinedToken) ||
     volume.values().some(({ hasCommandsFromConfinedToken }) => hasCommandsFromConfinedToken)
@@ -78,7 +80,7 @@ function withOrigin(before: State, change: Change, isConfined: boolean, supplied
 function buildsOnTokenVersion(before: State, { serviceId, spec }: ServiceVersion, supplied: SuppliedSpecs): boolean {
   const service = before.service.get(serviceId);
   if (service === undefined || supplied.services.some(({ name }) => name === spec.name)) return false;
-  return currentVersion(before, service).isFromConfinedToken === true;
+  return mayBeTokenVersion(before, currentVersion(before, service));
 }
 
 function withCommandOrigin(before: State, volume: Volume, isConfined: boolean): Volume {
@@ -129,21 +131,16 @@ function serviceErrors(
 
 /** Leaves out an image that the request names by its digest, and backup commands that the request has itself. */
 function tokenContentOf(state: State, service: Service, supplied: SuppliedSpecs): readonly TokenContent[] {
-  const { spec, isFromConfinedToken } = currentVersion(state, service);
-  const contents: TokenContent[] = [];
-  const image = state.image.get(`${service.stack ?? ""}/${spec.template.container.image}`);
-  const isAccepted = (reference: string): boolean =>
-    supplied.services.some(({ template }) => [reference, shortReference(reference)].includes(template.container.image));
-  if (image?.isFromConfinedToken === true && !isAccepted(image.reference))
-    contents.push({
-      key: image.id,
-      cause: `a confined token has pushed its image ${image.name}`,
-      remedy: `remove that image with davit image rm --stack ${service.stack} ${image.name}. If you trust it, run davit deploy with image: ${image.reference}`,
-    });
-  if (isFromConfinedToken === true)
+  const version = currentVersion(state, service);
+  const reference = version.spec.template.container.image;
+  const isAccepted = supplied.services.some(({ template }) =>
+    [reference, shortReference(reference)].includes(template.container.image),
+  );
+  const contents: TokenContent[] = isAccepted ? [] : [...tokenImageOf(state, service.stack, reference)];
+  if (mayBeTokenVersion(state, version))
     contents.push({
       key: "version",
-      cause: "it would keep what a confined token has deployed, such as commands, hooks and variables",
+      cause: "it would keep what a confined token may have deployed, such as commands, hooks and variables",
       remedy: "deploy the whole service from your own Compose file with davit deploy",
     });
   const volumeNames = [...state.volume.values()]
@@ -157,6 +154,21 @@ function tokenContentOf(state: State, service: Service, supplied: SuppliedSpecs)
       remedy: `declare ${name} in your own Compose file, with your own x-davit.backup or none, and run davit deploy`,
     });
   return contents;
+}
+
+/** After a restore, an image can exist only on the nodes, which do not know who has pushed it. */
+function tokenImageOf(state: State, stack: string | undefined, reference: string): readonly TokenContent[] {
+  const key = `${stack ?? ""}/${reference}`;
+  const image = state.image.get(key);
+  const trust = `If you trust it, run davit deploy with image: ${reference}`;
+  if (image?.isFromConfinedToken === true) {
+    const remedy = `remove that image with davit image rm --stack ${stack} ${image.name}. ${trust}`;
+    return [{ key, cause: `a confined token has pushed its image ${image.name}`, remedy }];
+  }
+  if (image !== undefined || !isClusterImage(reference)) return [];
+  if (!hasConfinedWriter(state, stack) || state.image.values().some((one) => one.reference === reference)) return [];
+  const cause = `a confined token may have pushed its image ${shortReference(reference)} before the restore`;
+  return [{ key, cause, remedy: `build or push that image yourself. ${trust}` }];
 }
 
 function hasSuppliedCommands(volume: Volume, { volumes }: SuppliedSpecs): boolean {

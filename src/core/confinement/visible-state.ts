@@ -2,6 +2,7 @@
 // their addresses. A confined token is restricted to the stacks that match its pattern, and to what an admin has
 // granted to those stacks. Views that are built from this reduced state cannot show anything else. Pure.
 
+import { currentVersion } from "../commands/versions.ts";
 import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
 import type { Certificate } from "../model/certificate.ts";
 import { isGranted } from "../model/grants.ts";
@@ -17,9 +18,7 @@ import { grantsOf, visibleGrants } from "./stack-scope.ts";
 export function visibleState(state: State, pattern: string): State {
   const visible = emptyState();
   const hide = textFilter(state, pattern);
-  const add = <Kind extends RecordKind>(kind: Kind, records: Iterable<RecordKinds[Kind]>): void => {
-    for (const record of records) (visible[kind] as Map<string, unknown>).set(record.id, record);
-  };
+  const add = adderFor(visible);
   for (const kind of RECORD_KINDS) {
     const stacksOf = STACKS_OF_RECORD[kind];
     if (typeof stacksOf === "string") continue;
@@ -28,20 +27,7 @@ export function visibleState(state: State, pattern: string): State {
     add(kind, [...state[kind].values()].filter(isOwn));
   }
   removeUngrantedVolumes(visible, state);
-  // The planner's reasons name the services that hold a port or a volume.
-  for (const kind of ["task", "rollout", "run"] as const) add(kind, [...visible[kind].values()].map(hide));
-  // The failures of backups and copies can name nodes' addresses, and other volumes in the same repository.
-  for (const kind of ["volumeReplica", "volumeTransfer"] as const) add(kind, [...visible[kind].values()].map(hide));
-  add(
-    "volumeBackup",
-    [...visible.volumeBackup.values()].map((record) =>
-      withVisibleCheck(state, visible, withFilteredFailures(record, hide)),
-    ),
-  );
-  add(
-    "taskStatus",
-    [...visible.taskStatus.values()].map((status) => ({ ...status, reason: hide(status.reason) })),
-  );
+  hideTexts(visible, state, hide);
   add(
     "cluster",
     [...state.cluster.values()].map((cluster) => visibleCluster(cluster, pattern)),
@@ -59,7 +45,8 @@ export function visibleState(state: State, pattern: string): State {
     "userToken",
     [...state.userToken.values()].filter(({ stack, confined }) => confined && stack === pattern),
   );
-  const routes = [...visible.serviceVersion.values()].flatMap(({ spec }) => spec.ingress ?? []);
+  // The host name of an earlier version may be another stack's by now.
+  const routes = [...visible.service.values()].flatMap((service) => currentVersion(state, service).spec.ingress ?? []);
   add(
     "certificate",
     routes
@@ -67,6 +54,41 @@ export function visibleState(state: State, pattern: string): State {
       .map((one) => visibleCertificate(one, hide)),
   );
   return visible;
+}
+
+function adderFor(visible: MutableState) {
+  return <Kind extends RecordKind>(kind: Kind, records: Iterable<RecordKinds[Kind]>): void => {
+    for (const record of records) (visible[kind] as Map<string, unknown>).set(record.id, record);
+  };
+}
+
+/** Filters the texts that davit has written into the token's own records. */
+function hideTexts(visible: MutableState, state: State, hide: TextFilter): void {
+  const add = adderFor(visible);
+  // The planner's reasons name the services that hold a port or a volume.
+  for (const kind of ["task", "rollout", "run"] as const) add(kind, [...visible[kind].values()].map(hide));
+  // The failures of backups and copies can name nodes' addresses, other volumes, and services that mount the volume.
+  for (const kind of ["volumePin", "volumeReplica", "volumeTransfer"] as const)
+    add(kind, [...visible[kind].values()].map(hide));
+  add(
+    "volumeBackup",
+    [...visible.volumeBackup.values()].map((record) =>
+      withVisibleCheck(state, visible, withFilteredFailures(record, hide)),
+    ),
+  );
+  add(
+    "taskStatus",
+    [...visible.taskStatus.values()].map(({ failureHistory, ...status }) => ({
+      ...status,
+      reason: hide(status.reason),
+      ...(failureHistory && { failureHistory: { ...failureHistory, reason: hide(failureHistory.reason) } }),
+    })),
+  );
+  // A version keeps the last message of its rollout.
+  add(
+    "serviceVersion",
+    [...visible.serviceVersion.values()].map((one) => (one.outcome ? { ...one, outcome: hide(one.outcome) } : one)),
+  );
 }
 
 /**
@@ -109,8 +131,7 @@ function withVisibleCheck(state: State, visible: State, record: VolumeBackup): V
 /** A failure ends with the network errors of all nodes, which can name the routes of other stacks. */
 function visibleCertificate(certificate: Certificate, filter: TextFilter): Certificate {
   if (certificate.lastError === undefined) return certificate;
-  const lastError = certificate.lastError.replace(/; on ([\w.-]+): .*/s, "; $1 reports a network problem");
-  return { ...certificate, lastError: filter(lastError) };
+  return { ...certificate, lastError: filter(certificate.briefError ?? "the last attempt failed") };
 }
 
 function visibleCluster(cluster: Cluster, pattern: string): Cluster {

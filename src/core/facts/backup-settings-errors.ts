@@ -1,6 +1,7 @@
 // Finds the reasons why a volume's backups cannot work, as far as the cluster's state shows them. Deployments, `volume
 // ls` and `davit status` report them before the first scheduled backup fails. Pure.
 
+import { sftpNodeOf } from "./repository-nodes.ts";
 import { dataNodesOf } from "./tied-nodes.ts";
 import { parseRepository } from "../model/backup-repository.ts";
 import type { Volume } from "../model/records.ts";
@@ -46,8 +47,10 @@ function repositoryErrors(
 ): readonly string[] {
   const repository = parseRepository(text);
   if (repository === undefined || repository.kind === "s3") return [];
-  if (repository.kind === "sftp")
-    return sshKey === undefined ? ["an SFTP server needs a key: name its secret in x-davit.backup.ssh_key"] : [];
+  if (repository.kind === "sftp") {
+    if (sshKey === undefined) return ["an SFTP server needs a key: name its secret in x-davit.backup.ssh_key"];
+    if (sftpNodeOf(state, repository) === undefined) return [];
+  }
   const remedy = "change x-davit.backup.repository";
   if (repository.kind === "node" && ![...state.node.values()].some(({ name }) => name === repository.node))
     return [`there is no node ${repository.node}: add it, or ${remedy}`];

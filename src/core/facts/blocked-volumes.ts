@@ -6,7 +6,8 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Task, Volume } from "../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
-import { isMountedByTyingService } from "./tied-nodes.ts";
+import { isMountedByTyingService, nodesUsingVolume } from "./tied-nodes.ts";
+import { volumeReplicaOf } from "./volume-replicas.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
 
 export type VolumeBlockReason = { readonly reason: string; readonly hint: string };
@@ -35,19 +36,35 @@ export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boo
 /**
  * Returns the names of the hosts that may hold the only copy of a volume's data. This applies only if the volume has no
  * recorded data on any node. These hosts joined after the backup from which the coordinator was
- * restored. The volume may have existed on them without the coordinator knowing.
+ * restored, or were removed since. The volume may have existed on them without the coordinator knowing.
  */
 export function unknownHostsThatMayHaveData(state: State, { id }: Volume): readonly string[] {
   const [cluster] = state.cluster.values();
   if (cluster?.unreportedHosts === undefined || hasRecordedData(state, id)) return [];
-  return hostsJoinedAfterBackup(cluster.unreportedHosts, id);
+  return awaitedHostNames(cluster.unreportedHosts, id);
 }
 
-/** Returns the names of the hosts that joined after the restored backup was made, and may have data of the volume. */
-export function hostsJoinedAfterBackup(hosts: readonly UnreportedHost[], id: VolumeId): readonly string[] {
+/** Returns the names of the hosts that are not nodes of the cluster, and may have data of the volume. */
+export function awaitedHostNames(hosts: readonly UnreportedHost[], id: VolumeId): readonly string[] {
   return hosts
-    .filter(({ hasJoinedAfterBackup, volumeIds }) => hasJoinedAfterBackup === true && (volumeIds?.includes(id) ?? true))
+    .filter((host) => (host.hasJoinedAfterBackup ?? host.wasRemoved) === true && (host.volumeIds?.includes(id) ?? true))
     .map(({ name }) => name);
+}
+
+export function removedHostNames(hosts: readonly UnreportedHost[], id: VolumeId): readonly string[] {
+  const removed = hosts.filter(({ wasRemoved }) => wasRemoved === true);
+  return [...new Set(awaitedHostNames(removed, id))];
+}
+
+function removedHostReason(state: State, { id }: Volume): VolumeBlockReason | undefined {
+  const [cluster] = state.cluster.values();
+  const names = removedHostNames(cluster?.unreportedHosts ?? [], id);
+  const { kind = "missing" } = state.volumePin.get(id)?.conflict ?? {};
+  if (names.length === 0 || kind !== "missing") return undefined;
+  return {
+    reason: `newer data may be on ${names.join(", ")}, which was removed before davit could compare the copies`,
+    hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${names.length === 1 ? names.join() : "NODE"}`,
+  };
 }
 
 /**
@@ -87,6 +104,8 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
       reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
       hint: `wait until every node has answered. If one is gone for good, run davit node confirm-dead ${awaitedNodes.length === 1 ? awaitedNodes.join() : "NODE"}`,
     };
+  const removedHost = removedHostReason(state, volume);
+  if (removedHost !== undefined) return removedHost;
   if (unknownHosts.length > 0)
     return {
       reason: `its data may be on ${unknownHosts.join(", ")}, which joined after the backup that the coordinator was restored from`,
@@ -100,7 +119,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if (conflict.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
-      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${noCopyAdvice}`,
+      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${newestCopyNote(state, volume)}${noCopyAdvice}`,
     };
   if (conflict.kind === "untied")
     return isMountedByTyingService(state, volume)
@@ -124,9 +143,29 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
     reason:
       nodes.length > 1
         ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks${successorNote}`
-        : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
-    hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${noCopyAdvice}`,
+        : `the data history recorded on ${nodes.join()} says that the data there is not the current data. That may be on a disk that is not mounted, hidden below a mount, or in a newer backup (davit volume snapshots ${volume.name})`,
+    hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${newestCopyNote(state, volume)}${noCopyAdvice}`,
   };
+}
+
+/** Returns a sentence about the newest copy with files, or nothing unless there are several times to compare. */
+function newestCopyNote(state: State, volume: Volume): string {
+  const { id } = volume;
+  // The recorded time of a copy in use can be older than the last renewal of its second copy.
+  const inUse = nodesUsingVolume(state, volume).filter(
+    (nodeId) => state.nodeStatus.get(nodeId)?.lastSeenAtMs === undefined,
+  );
+  const { staleUsedAtMs = {}, emptyNodeIds = [] } = state.volumePin.get(id) ?? {};
+  const replica = volumeReplicaOf(state, id);
+  const [newest, next] = [...state.node.values()]
+    .flatMap(({ id: nodeId, name }) => {
+      const recordedMs = nodeId === replica?.nodeId ? replica.snapshotAtMs : staleUsedAtMs[nodeId];
+      const atMs = inUse.includes(nodeId) ? Number.MAX_SAFE_INTEGER : recordedMs;
+      return atMs === undefined || emptyNodeIds.includes(nodeId) ? [] : [{ name, atMs }];
+    })
+    .sort((a, b) => b.atMs - a.atMs);
+  if (newest === undefined || next === undefined || newest.atMs === next.atMs) return "";
+  return `Of the known copies, the one on ${newest.name} was used or renewed last. `;
 }
 
 function changedMountReason(state: State, { name }: Volume): VolumeBlockReason | undefined {
@@ -135,7 +174,7 @@ function changedMountReason(state: State, { name }: Volume): VolumeBlockReason |
     if (item.kind === "service" && item.heldVolumes?.includes(name) === true && state.service.has(item.serviceId ?? ""))
       return {
         reason: `the coordinator was restored, and ${item.description}`,
-        hint: `deploy the stack ${item.stack} again. If ${item.name} still uses ${name}, davit restore --dismiss also ends the wait`,
+        hint: `deploy ${item.stack === undefined ? item.name : `the stack ${item.stack}`} again. If ${item.name} still uses ${name}, davit restore --dismiss also ends the wait`,
       };
   return undefined;
 }

@@ -1,6 +1,7 @@
 // Tells which confined tokens cover a stack. Such a token is restricted to the stacks that match its pattern, and its
 // owner may be a stranger, so some decisions treat those stacks with more care. Pure.
 
+import type { ServiceVersion } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
 
@@ -11,4 +12,17 @@ export function confinedPatternsOf(
 ): readonly string[] {
   const patterns = [...userToken.values()].flatMap((token) => (token.confined ? (token.stack ?? []) : []));
   return [...new Set(patterns)].filter((pattern) => matchesStack(pattern, stack));
+}
+
+/** Whether one of the tokens that cover the stack is more than a viewer. */
+export function hasConfinedWriter({ userToken }: Pick<State, "userToken">, stack: string | undefined): boolean {
+  return userToken
+    .values()
+    .some((token) => token.confined === true && token.role !== "viewer" && matchesStack(token.stack ?? "", stack));
+}
+
+/** The nodes do not know who wrote a version, so one that a restore has found on them may be a token's too. */
+export function mayBeTokenVersion(state: Pick<State, "userToken">, version: ServiceVersion): boolean {
+  if (version.isFromConfinedToken === true) return true;
+  return version.isRebuiltFromTasks === true && hasConfinedWriter(state, version.spec.stack);
 }

@@ -34,3 +34,7 @@ export function legacyBackupFailureCause(message: string): BackupFailureCause | 
   if (/davit volume backup \S+ --force/.test(message)) return "refused";
   return message.includes("If --delete-previous has already deleted") ? "data_deleted" : undefined;
 }
+
+export function isLegacyEarlierBackupsMessage(message: string): boolean {
+  return message.startsWith("the volume is new to davit, but ");
+}

@@ -1,5 +1,6 @@
 // Measures the quantities of a stack that have a limit. The result depends only on what users have asked for, not on
-// what runs at the moment, so it stays the same when a service stops or scales to zero, or a node is lost. Pure.
+// what runs at the moment, so it stays the same when a service stops or scales to zero, or a node is lost. Only
+// the network rules also depend on the containers of `davit run`. Pure.
 
 import { namedConfigsOf } from "../model/named-config.ts";
 import { usedConfigIds } from "../assignments/assignments.ts";
@@ -8,8 +9,10 @@ import type { LimitName } from "../model/limits.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import { secretValueIdsOf } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
+import { matchesStack } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { jsonBytes } from "../protocol/sizes.ts";
+import { countNetworkRules, type RuleSource } from "./network-rules.ts";
 import { mainServiceOf } from "./sidecars.ts";
 
 /** The kinds of records that count. */
@@ -31,6 +34,11 @@ export type StackSize = Readonly<Record<Exclude<LimitName, "uploads"> | "history
 /** Selects stacks by name. Shared secrets, shared images and some volumes belong to no stack. */
 export type StackSelector = (stack: string | undefined) => boolean;
 
+/** Selects a stack, or the stacks of a pattern. Without `scope`, selects what belongs to no stack. */
+export function selectorOf(scope: string | undefined): StackSelector {
+  return (stack) => (scope === undefined ? stack === undefined : matchesStack(scope, stack));
+}
+
 /** Sizes are rounded up to whole blocks, so that small records count too and a longer image tag rarely adds size. */
 const BLOCK_BYTES = 1024;
 /** The size of the largest possible image record. Every image counts with this size, which limits their number. */
@@ -43,22 +51,7 @@ const knownSizes = new WeakMap<object, number>();
 export function measureStacks(state: MeasuredState, isSelected: StackSelector): StackSize {
   const selected = <Item extends { readonly stack?: string }>(items: ReadonlyMap<string, Item>): readonly Item[] =>
     [...items.values()].filter(({ stack }) => isSelected(stack));
-  // The temporary jobs of `davit run` (`oneOffSourceId`) do not count. Each ends with its client's connection, and the
-  // number of connections has its own limit.
-  const declared = selected(state.service).flatMap(({ id, version, mode, oneOffSourceId }) => {
-    const current = state.serviceVersion.get(versionKey(id, version));
-    return current === undefined || oneOffSourceId !== undefined
-      ? []
-      : [{ ...current, tasks: taskCountOf({ ...current.spec, mode }, state) }];
-  });
-  // A sidecar (`network_mode: service:NAME`) counts with the tasks of its main service NAME. The sidecar is scaled to
-  // that number later, and the limits are not checked then.
-  const services = declared.map((service) => {
-    const main = mainServiceOf(service.spec.template);
-    return main === undefined
-      ? service
-      : { ...service, tasks: declared.find(({ spec }) => spec.name === main)?.tasks ?? service.tasks };
-  });
+  const services = countedServices(state, isSelected);
   // Data that an import or a restore has replaced does not count, so that no limit can prevent a recovery.
   const volumes = selected(state.volume).filter(({ originalName }) => originalName === undefined);
   const volumeCountOf = createVolumeCounter(volumes, services);
@@ -73,6 +66,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
     tasks: sum(services, ({ tasks }) => tasks),
     ports: sum(services, ({ spec }) => spec.template.ports.length),
     routes: sum(services, ({ spec }) => sum(spec.ingress ?? [], ({ users = [] }) => 1 + users.length)),
+    rules: networkRulesOf(state, isSelected, services),
     volumes: sum(volumes, volumeCountOf),
     // Each task is sent to its node with a copy of the template.
     specifications:
@@ -88,6 +82,48 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
       sizeOfRecords(state.configFile, configsOf(versions, [])) +
       images.length * IMAGE_RECORD_BYTES,
   };
+}
+
+/**
+ * Counts the network rules of `services`, and of the selected stacks' networks and containers of `davit run`. The first
+ * such container is free, so that the command also works in a stack above the limit.
+ */
+export function networkRulesOf(
+  state: MeasuredState,
+  isSelected: StackSelector,
+  services: readonly RuleSource[],
+): number {
+  const copies = [...state.service.values()].flatMap(({ id, name, stack, version, oneOffSourceId }) => {
+    if (oneOffSourceId === undefined || !isSelected(stack)) return [];
+    const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
+    const source = oneOffSourceId === id ? undefined : state.service.get(oneOffSourceId);
+    return spec === undefined ? [] : [{ spec, tasks: 1, copyOf: source?.name ?? name.replace(/-run-\w+$/, "") }];
+  });
+  const networks = [...state.network.values()].filter(({ stack }) => isSelected(stack));
+  return countNetworkRules([...services, ...copies.slice(1)], networks.length);
+}
+
+/** Returns the current versions of the selected stacks' services, each with the number of tasks that it counts as. */
+export function countedServices(
+  state: MeasuredState,
+  isSelected: StackSelector,
+): readonly (ServiceVersion & { readonly tasks: number })[] {
+  // The temporary jobs of `davit run` (`oneOffSourceId`) do not count. Each ends with its client's connection, and the
+  // number of connections has its own limit.
+  const declared = [...state.service.values()].flatMap(({ id, stack, version, mode, oneOffSourceId }) => {
+    const current = state.serviceVersion.get(versionKey(id, version));
+    return current === undefined || oneOffSourceId !== undefined || !isSelected(stack)
+      ? []
+      : [{ ...current, tasks: taskCountOf({ ...current.spec, mode }, state) }];
+  });
+  // A sidecar (`network_mode: service:NAME`) counts with the tasks of its main service NAME. The sidecar is scaled to
+  // that number later, and the limits are not checked then.
+  return declared.map((service) => {
+    const main = mainServiceOf(service.spec.template);
+    return main === undefined
+      ? service
+      : { ...service, tasks: declared.find(({ spec }) => spec.name === main)?.tasks ?? service.tasks };
+  });
 }
 
 /**

@@ -47,3 +47,17 @@ export function pinAfterPlacement<Pin extends PinnedNodes>(pin: Pin, service: Se
   if (pin.nodeIds.length === 0) return { ...pin, nodeIds, ...(pin.tiedNodeIds && { tiedNodeIds: nodeIds }) };
   return tiesVolumes(service) && tiedNodesOf(pin).length === 0 ? { ...pin, tiedNodeIds: [nodeId] } : pin;
 }
+
+/** Returns the nodes on which a task is running with the volume. `isIncluded` filters the tasks by service. */
+export function nodesUsingVolume(
+  state: State,
+  { name }: Volume,
+  isIncluded?: (service: Service) => boolean,
+): readonly NodeId[] {
+  return [...state.task.values()].flatMap(({ id, serviceId, nodeId, desired, volumes }) => {
+    if (nodeId === undefined || desired !== "running" || !volumes.includes(name)) return [];
+    const service = state.service.get(serviceId);
+    const isSelected = isIncluded === undefined || (service !== undefined && isIncluded(service));
+    return isSelected && state.taskStatus.get(id)?.state === "running" ? [nodeId] : [];
+  });
+}

@@ -6,6 +6,7 @@ import type {
   BackupFailureCause,
   BackupNote,
   FailedBackups,
+  Snapshot,
   SnapshotSize,
   TimeSpan,
   VolumeBackup,
@@ -21,8 +22,9 @@ const CLOCK_TOLERANCE_MS = 60_000;
  */
 const FAILED_RESTORE_RETENTION_MS = 86_400_000;
 
-/** restic's errors for stored data that fails its checksum. */
-const DAMAGE_PATTERN = /ciphertext verification failed|(invalid|wrong) data returned/i;
+/** restic's errors for stored data that fails its checksum or is missing. */
+const DAMAGE_PATTERN =
+  /ciphertext verification failed|(invalid|wrong) data returned|<data\/\w+>[^;]*(does not exist|no such file)/i;
 
 export const DAMAGE_ADVICE =
   "new backups in this repository can be damaged too, because restic does not store the same data twice. Back up to another repository (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
@@ -36,9 +38,13 @@ export const PREVIOUS_DATA_DELETED_MESSAGE = "The previous data was deleted to m
  */
 export const PREVIOUS_DATA_WARNING = "If --delete-previous has already deleted the previous data, the volume is empty";
 
+/** Matches restic's errors for a location that is readable but has no repository yet. */
+export const NO_REPOSITORY_PATTERN =
+  /config.*no such file or directory|(file|repository|specified key|specified bucket) does not exist/i;
+
 /** Whether restic's error says that there is no repository at the given place. */
 export function isRepositoryMissing(resticError: string): boolean {
-  return resticError.includes("unable to open config file");
+  return resticError.includes("unable to open config file") && NO_REPOSITORY_PATTERN.test(resticError);
 }
 
 export function indicatesRepositoryDamage(message: string): boolean {
@@ -62,17 +68,23 @@ export function failurePeriodOf(
  * Returns the IDs of the incomplete snapshots that failed backups left behind. These are the snapshots in
  * `untaggedSnapshotIds`, plus those made after the last good snapshot and during the period of failures (`span`). The
  * period is checked because a coordinator that was restored from a backup may not know the latest good snapshots.
- * `snapshots` must be sorted oldest first.
+ * Another cluster may have made good snapshots in that period. `snapshots` must be sorted oldest first.
  */
 export function failedSnapshotIds(
-  snapshots: readonly { readonly id: string; readonly atMs: number }[],
-  { lastCompleteSnapshotId, span, untaggedSnapshotIds }: FailedBackups,
+  snapshots: readonly Snapshot[],
+  { volumeId, lastCompleteSnapshotId, span, untaggedSnapshotIds }: FailedBackups,
 ): readonly string[] {
   const lastGoodIndex = snapshots.findIndex(({ id }) => id === lastCompleteSnapshotId);
   const isInSpan = (atMs: number): boolean =>
     span !== undefined && atMs >= span.fromMs - CLOCK_TOLERANCE_MS && atMs <= span.untilMs + CLOCK_TOLERANCE_MS;
+  // Once the volume's snapshots name it, those that name no volume are not its own.
+  const namesVolume = volumeId !== undefined && snapshots[lastGoodIndex]?.volumeId === volumeId;
+  const mayBeOwn = (snapshot: Snapshot): boolean =>
+    snapshot.volumeId === undefined ? !namesVolume : snapshot.volumeId === volumeId;
+  const hasFailed = (snapshot: Snapshot, index: number): boolean =>
+    index > lastGoodIndex && isInSpan(snapshot.atMs) && mayBeOwn(snapshot);
   return snapshots
-    .filter(({ id, atMs }, index) => untaggedSnapshotIds.includes(id) || (index > lastGoodIndex && isInSpan(atMs)))
+    .filter((snapshot, index) => untaggedSnapshotIds.includes(snapshot.id) || hasFailed(snapshot, index))
     .map(({ id }) => id);
 }
 
@@ -156,11 +168,26 @@ export function suggestsDataLoss(
   return hasGoneBack || bytes < minBytesForRetention || unchangedFiles < minUnchangedFiles;
 }
 
-export function dataLossWarning(volume: string, { snapshot }: SnapshotSize): string {
+/** Returns the warnings of the last backup. That of a pause of the retention policy ends with the pause. */
+export function lastBackupWarnings(
+  volume: string,
+  { lastBackup, lastBackupBeforeDataLoss, isRetentionUnconfirmed }: VolumeBackup,
+): readonly string[] {
+  const { warnings = [], retentionPauses = [] } = lastBackup ?? {};
+  return [
+    ...warnings,
+    ...(lastBackupBeforeDataLoss && retentionPauses.includes("data_loss")
+      ? [dataLossWarning(volume, lastBackupBeforeDataLoss)]
+      : []),
+    ...(isRetentionUnconfirmed && retentionPauses.includes("unconfirmed") ? [unconfirmedRetentionWarning(volume)] : []),
+  ];
+}
+
+function dataLossWarning(volume: string, { snapshot }: SnapshotSize): string {
   return `old backups are not removed, because after backup ${snapshot} most of the volume's data was deleted or rewritten, or its disk went back to an earlier state. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
 }
 
-export function unconfirmedRetentionWarning(volume: string): string {
+function unconfirmedRetentionWarning(volume: string): string {
   return `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run davit volume backup ${volume} --force`;
 }
 
@@ -174,3 +201,11 @@ export function backupFailureCauseOf(failure: {
 }): BackupFailureCause | undefined {
   return failure.cause ?? legacyBackupFailureCause(failure.message);
 }
+
+/** Whether restic has refused the password. */
+export function isWrongPassword(message: string): boolean {
+  return message.includes("wrong password");
+}
+
+export const WRONG_PASSWORD_ADVICE =
+  "Keep the repository: its backups need the password that it was made with. Put that into a secret and name it in x-davit.backup.password, or choose another repository. If an earlier cluster has generated the password, as before a take-over, restore that cluster: see davit help backup";

@@ -10,6 +10,13 @@ import type { State } from "../model/world.ts";
 
 /** Why davit does not choose a node with stale data for a move or a replica. */
 export const OLD_COPY_REASON = "it has an old copy, which davit volume prune deletes";
+export const OTHER_DATA_REASON = "it has other data in a Docker volume of that name";
+
+/**
+ * How much later than its reported time a copy may have been used before a power failure. A node saves that time about
+ * once a minute.
+ */
+const LAST_USE_UNCERTAINTY_MS = 120_000;
 
 /** Returns the volume replica that includes this volume. */
 export function volumeReplicaOf({ volumeReplica: replicaRecords }: State, id: VolumeId): VolumeReplica | undefined {
@@ -34,6 +41,41 @@ export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): read
 export function movedFromNodesOf({ movedFrom, lineage, staleNodeIds = [] }: VolumePin): readonly NodeId[] {
   if (movedFrom === undefined || movedFrom.generation !== lineage?.generation) return [];
   return movedFrom.nodeIds.filter((nodeId) => staleNodeIds.includes(nodeId));
+}
+
+type OldCopyWrites = { readonly nodeId: NodeId; readonly sinceMs?: number; readonly untilMs?: number };
+
+/**
+ * Returns the stale data that was given up with writes that the current data lacks. Data counts once its node has
+ * reported it. `untilMs` is absent if the reported time of the last use is too old to be exact.
+ */
+export function writesInOldCopiesOf(state: State, volume: Pick<Volume, "id">): readonly OldCopyWrites[] {
+  const { givenUpOn = [], staleUsedAtMs = {}, emptyNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  return givenUpOn.flatMap((entry) => {
+    const { nodeId, sinceMs = 0 } = entry;
+    const usedAtMs = staleUsedAtMs[nodeId];
+    if (usedAtMs === undefined || usedAtMs + LAST_USE_UNCERTAINTY_MS <= sinceMs) return [];
+    if (!state.node.has(nodeId) || emptyNodeIds.includes(nodeId)) return [];
+    if (!staleDataNodesOf(state, volume).includes(nodeId)) return [];
+    return usedAtMs > sinceMs ? { ...entry, untilMs: usedAtMs } : entry;
+  });
+}
+
+/** Whether the node has a Docker volume with the name of one of these volumes, and with data that is not davit's. */
+export function hasOtherDataOn({ volumePin }: State, volumes: readonly Pick<Volume, "id">[], nodeId: NodeId): boolean {
+  return volumes.some(({ id }) => volumePin.get(id)?.otherDataNodeIds?.includes(nodeId));
+}
+
+/** Throws `conflict` if an import or a restore would take the Docker volume of another application away from it. */
+export function checkNoOtherData(
+  state: State,
+  { volume, node }: { readonly volume: Volume; readonly node: Node },
+  prefix: string,
+): void {
+  if (!hasOtherDataOn(state, [volume], node.id)) return;
+  throw new DavitError("conflict", `${prefix}: ${node.name} has other data in a Docker volume of that name`, {
+    hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume.name} on ${node.name}, and try again in a minute`,
+  });
 }
 
 /** Whether the node's data of this volume is stale data or the volume replica. */

@@ -4,7 +4,7 @@
 import { isJobMode, isNodeLocalVolume, type VolumeSpec } from "../model/service-spec.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
-import type { Task, Volume } from "../model/records.ts";
+import type { Node, Task, Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
@@ -49,8 +49,8 @@ export function tasksUsingTransfer(state: State, { volumeIds, from, to }: Volume
 
 /**
  * Returns the names of the jobs that a transfer waits for, because davit does not interrupt a job. A container of
- * `davit run` may last for hours, so a move waits for it before the services stop. Other jobs may follow each other
- * without a gap, so only the lock of the volumes can keep their next run from starting.
+ * `davit run` may last for hours, so a transfer waits for it before the services stop. Other jobs may follow each
+ * other without a gap, so only the lock of the volumes can keep their next run from starting.
  */
 export function jobsDelayingTransfer(state: State, transfer: VolumeTransfer): readonly string[] {
   const jobs = tasksUsingTransfer(state, transfer)
@@ -106,6 +106,32 @@ export function checkNoRestore(
   const { run } = volumeBackup.get(id) ?? {};
   if (run?.kind !== "restore" || run.nodeId !== nodeId) return;
   throw new DavitError("conflict", `${errorPrefix}: a restore of ${name} is in progress`, {
-    hint: `wait until it finishes: davit volume inspect ${name}`,
+    hint: restoreInProgressHint(name),
   });
+}
+
+export function restoreInProgressHint(volume: string): string {
+  return `wait until it finishes: davit volume inspect ${volume}. To cancel it: davit volume restore ${volume} --cancel`;
+}
+
+/** Throws `conflict` if new data would stop tasks on a paused node, where their successors could not start. */
+export function checkNotPaused(
+  state: State,
+  { volume, node }: { readonly volume: Volume; readonly node: Node },
+  prefix: string,
+): void {
+  if (node.availability !== "pause") return;
+  const isInUse = state.task
+    .values()
+    .some(
+      ({ nodeId, desired, volumes }) => nodeId === node.id && desired === "running" && volumes.includes(volume.name),
+    );
+  if (isInUse)
+    throw new DavitError(
+      "conflict",
+      `${prefix}: ${node.name} is paused, so the volume's services could not start again`,
+      {
+        hint: `first scale those services to 0, or run davit node activate ${node.name}`,
+      },
+    );
 }

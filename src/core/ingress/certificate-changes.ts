@@ -37,6 +37,9 @@ export function recordIssuedCertificate(
 /** The maximum retry delay that a server can request. */
 const MAX_RETRY_MS = 7 * 86_400_000;
 
+/** `brief` leaves out the nodes' network errors, which can name the routes of any stack. */
+export type FailureText = { readonly full: string; readonly brief: string };
+
 /**
  * Records a failed attempt, with its error in `lastError`. An existing certificate stays in use. The retry delay grows
  * with each failure and is at least `retryAfterMs`, the delay that the server requested.
@@ -44,17 +47,19 @@ const MAX_RETRY_MS = 7 * 86_400_000;
 export function recordCertificateFailure(
   state: State,
   request: RequiredCertificate,
-  reason: string,
+  { full: reason, brief }: FailureText,
   nowMs: number,
   retryAfterMs = 0,
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
   if (existingRecord?.source === "own") return { changes: [], events: [], result: undefined };
+
   const failures = (existingRecord?.failures ?? 0) + 1;
   const record: Certificate = {
     ...recordKeepingCertificate(existingRecord, request),
     failures,
     lastError: reason,
+    briefError: brief,
     nextTryAtMs: nowMs + Math.max(retryDelayMs(failures), Math.min(retryAfterMs, MAX_RETRY_MS)),
   };
   return {
@@ -71,11 +76,12 @@ export function recordChallenge(
   { token, keyAuthorization }: { readonly token: string; readonly keyAuthorization: string },
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
-  const { failures, lastError } = existingRecord ?? {};
+  const { failures, lastError, briefError } = existingRecord ?? {};
   const record: Certificate = {
     ...recordKeepingCertificate(existingRecord, request),
     ...(failures === undefined ? {} : { failures }),
     ...(lastError === undefined ? {} : { lastError }),
+    ...(briefError === undefined ? {} : { briefError }),
     challenges: [{ token, answer: keyAuthorization }],
   };
   return { changes: [putChange(record)], events: [], result: undefined };
@@ -125,6 +131,7 @@ function recordKeepingCertificate(existingRecord: Certificate | undefined, reque
     nextTryAtMs: _next,
     failures: _failures,
     lastError: _lastError,
+    briefError: _briefError,
     ...rest
   } = existingRecord;
   return { ...rest, index: existingRecord.index + 1 };

@@ -36,6 +36,8 @@ export type TaskAssignment = {
    * standard input closes when the user's input ends.
    */
   readonly isOneOff?: true;
+  /** Set if a confined token covers the stack. Its images may come from a stranger, so the agent applies limits to them. */
+  readonly isConfined?: true;
   readonly container: ContainerSpec;
   /**
    * The image name and pull policy as the user specified them. Set only if davit has added a digest to

@@ -26,6 +26,8 @@ export type Certificate = {
    */
   readonly failures?: number;
   readonly lastError?: string;
+  /** `lastError` without the nodes' network errors, for confined tokens. Earlier releases do not write it. */
+  readonly briefError?: string;
   readonly nextTryAtMs?: number;
   /** The user has requested an immediate renewal. */
   readonly isRenewalRequested?: true;

@@ -6,6 +6,7 @@
  * asks the user.
  */
 const MAX_SUPERSEDED_GENERATIONS = 100;
+const MAX_LAST_STARTS = 50;
 const MIN_UNCHANGED_FRACTION = 0.1;
 /** Smaller volumes are not checked, because a program with few files often rewrites all of them in normal operation. */
 const MIN_FILES_FOR_DATA_LOSS_CHECK = 20;
@@ -27,6 +28,9 @@ export type Lineage = {
  */
 export type DataRole = "primary" | "replica" | "stale";
 
+/** The start of a task. All volumes of one task get the same time. */
+export type TaskStart = { readonly service: string; readonly atMs: number };
+
 export type DataHistory = {
   /** The name of the volume that the data belongs to. Replaced data is stored under another name. */
   readonly volume: string;
@@ -40,6 +44,8 @@ export type DataHistory = {
   readonly role: DataRole;
   /** When a task last had the data, or when a replica was copied. It is only shown to users. */
   readonly usedAtMs?: number;
+  /** Each service's last start with this data, newest first. It shows a restored coordinator which volume a service uses. */
+  readonly lastStarts?: readonly TaskStart[];
   /**
    * How often the data has been read for a copy. A replica stores the count from the time it was copied. If the primary
    * data has a lower count, the primary's disk has gone back to an earlier state.
@@ -55,11 +61,16 @@ export type DataHistory = {
    */
   readonly isDeleted?: true;
   /**
-   * The size of a replica's files. Set only if the replica was kept because the next copy was older or lacked most of
-   * the replica's data.
+   * The size of a replica's files. Set only if the replica was kept because somebody had changed it, or because the
+   * next copy was older or lacked most of its data.
    */
   readonly keptBytes?: number;
 };
+
+export function withTaskStart(history: DataHistory, start: TaskStart): DataHistory {
+  const others = (history.lastStarts ?? []).filter(({ service }) => service !== start.service);
+  return { ...history, lastStarts: [start, ...others].slice(0, MAX_LAST_STARTS) };
+}
 
 /** Returns the lineage of a new generation that supersedes all `earlier` lineages. */
 export function nextLineage(generation: string, ...earlier: readonly (Lineage | undefined)[]): Lineage {

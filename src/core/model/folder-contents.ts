@@ -24,7 +24,7 @@ export const MAX_FOLDER_BYTES = 1_048_576;
 export const MAX_FOLDER_ENTRIES = 1_000;
 const MAX_PATH_LENGTH = 4_096;
 const MAX_MODE = 0o777;
-const MAX_OWNER_ID = 4_294_967_294;
+export const MAX_OWNER_ID = 4_294_967_294;
 
 /** Sorts the entries, so that the same folder always has the same encoding. */
 export function encodeFolder(entries: readonly FolderEntry[]): Uint8Array {

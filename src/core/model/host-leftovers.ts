@@ -61,6 +61,12 @@ export type PendingDataDeletion = {
   readonly requiresClusterOwnership?: true;
   /** Set if the node's host has been out of reach since the request. Somebody may have made a new volume of that name. */
   readonly wasHostAway?: true;
+  /** With `wasHostAway`: the ID of the volume's current data at the time of the request (`DataHistory.dataId`). */
+  readonly currentDataId?: string;
+  /** Set once the deletion has waited for a container that davit does not manage. */
+  readonly wasMountedByUser?: true;
+  /** The deletion applies only to the data as it was at this time. The default is the time of the request. */
+  readonly dataAsOfMs?: number;
   /** The error of the last attempt. */
   readonly failure?: string;
 };

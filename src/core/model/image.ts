@@ -53,6 +53,13 @@ export type StoredImage = ImageContent & {
   readonly unusedSinceMs?: number;
 };
 
+/** Says for which stack an image was pushed. Nodes keep this, because a backup of the coordinator may be older. */
+export type ImagePush = Pick<StoredImage, "reference" | "name" | "stack" | "pushedAtMs">;
+
+export function pushOf({ reference, name, stack, pushedAtMs }: StoredImage): ImagePush {
+  return { reference, name, ...(stack === undefined ? {} : { stack }), pushedAtMs };
+}
+
 export function isClusterImage(image: string): boolean {
   return image.startsWith(CLUSTER_IMAGE_PREFIX);
 }

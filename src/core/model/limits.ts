@@ -11,6 +11,8 @@ const GIB = 1024 ** 3;
 
 type Limit = {
   readonly defaultValue: number;
+  /** Replaces the default in a stack that a confined token can deploy. */
+  readonly confinedValue?: number;
   readonly unit: "count" | "bytes";
   /** Names what is counted. Messages put this text after the amount. */
   readonly noun: string;
@@ -31,9 +33,18 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
   /** Before each reload, the proxy that all stacks share checks every route and computes every user's password hash. */
   routes: {
     defaultValue: 1_000,
+    // On a busy node, 100 routes with options reload in 4 s, and 1,000 take longer than the agent waits.
+    confinedValue: 200,
     unit: "count",
     noun: "ingress routes and users of routes",
     remedy: "use fewer routes or users",
+  },
+  /** A node loads this many in a few seconds. Its agent gives up after 30 s. */
+  rules: {
+    defaultValue: 50_000,
+    unit: "count",
+    noun: "network rules",
+    remedy: "use fewer networks, published ports, replicas, aliases or callers in policies (davit help limits)",
   },
   /** The default is the number of volumes that one request can declare. */
   volumes: { defaultValue: 1_000, unit: "count", noun: "volumes", remedy: "remove unused volumes (davit volume ls)" },
@@ -60,14 +71,20 @@ export type LimitValues = { readonly [Name in LimitName]?: number };
 export type LimitSetting = { readonly stack?: string; readonly values: LimitValues };
 
 /** Returns the setting for the stack itself, else for the longest pattern that covers it, else for all stacks. */
-export function limitOf(settings: readonly LimitSetting[], name: LimitName, stack: string | undefined): number {
+export function limitOf(
+  settings: readonly LimitSetting[],
+  name: LimitName,
+  stack: string | undefined,
+  isConfined = false,
+): number {
   const rankOf = (setting: LimitSetting): number =>
     setting.stack === stack ? Number.MAX_SAFE_INTEGER : (setting.stack?.length ?? 0);
   const [closest] = settings
     .filter(({ values }) => values[name] !== undefined)
     .filter((setting) => setting.stack === undefined || matchesStack(setting.stack, stack))
     .toSorted((a, b) => rankOf(b) - rankOf(a));
-  return closest?.values[name] ?? LIMITS[name].defaultValue;
+  const { defaultValue, confinedValue = defaultValue } = LIMITS[name];
+  return closest?.values[name] ?? (isConfined ? confinedValue : defaultValue);
 }
 
 /**

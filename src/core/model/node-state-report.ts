@@ -1,6 +1,7 @@
 // Defines the report that a node sends before it accepts a coordinator that was restored from a backup. The node may
 // have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
 
+import type { ImagePush } from "./image.ts";
 import type { EpochHistory } from "./lease.ts";
 import type { TaskStatus } from "./records.ts";
 import type { RoutesSection } from "./routes.ts";
@@ -20,6 +21,8 @@ export type NodeStateReport = {
   readonly routes: readonly RoutesSection[];
   /** The references of the pushed images that the node has. Absent if the agent is too old, or Docker does not answer. */
   readonly images?: readonly string[];
+  /** The pushes that the node was told of, also of images that it does not have. Absent if the agent is too old. */
+  readonly imagePushes?: readonly ImagePush[];
   /** Names of the encrypted state backups that the node stores. */
   readonly stateBackups: readonly string[];
 };

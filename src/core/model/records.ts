@@ -87,6 +87,8 @@ export type Cluster = {
   readonly unreportedHosts?: readonly UnreportedHost[];
   /** Present from a restore of the coordinator until the user dismisses its warnings. */
   readonly restore?: RestoreRecord;
+  /** The unused volumes of stacks whose lost changes the user has dismissed. A lost version may have written to them. */
+  readonly possiblyUsedVolumeIds?: readonly VolumeId[];
   /** The volumes that were removed while their data stayed on the nodes. */
   readonly removedVolumesWithData?: readonly RemovedVolumeWithData[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */

@@ -2,6 +2,16 @@
 // The record is stored, because the nodes drop those items as soon as the restored coordinator connects. Types only.
 
 import type { ServiceId } from "./ids.ts";
+import type { PublishedPort } from "./published-port.ts";
+import type { ServiceRoutes } from "./routes.ts";
+
+/** What a service used according to the nodes. Confined tokens of other stacks cannot take it. */
+export type ServiceUses = {
+  readonly hosts: readonly string[];
+  readonly ports: readonly Pick<PublishedPort, "published" | "protocol">[];
+  readonly networks: readonly string[];
+  readonly volumes: readonly string[];
+};
 
 /** A service that the backup lacks, or whose settings on the nodes were different. A deployment clears the entry. */
 export type MissingService = {
@@ -12,6 +22,9 @@ export type MissingService = {
   readonly serviceId?: ServiceId;
   /** A sentence without a full stop. */
   readonly description: string;
+  readonly uses?: ServiceUses;
+  /** What the nodes get in place of a service that the restored state lacks, so that its DNS names stay taken. */
+  readonly dnsSection?: ServiceRoutes;
   /** The volumes that no task may use, because the service's newest version may mount others instead. */
   readonly heldVolumes?: readonly string[];
 };
@@ -40,6 +53,8 @@ export type RestoreRecord = {
    */
   readonly replacedCoordinator?: string;
   readonly missing: readonly MissingItem[];
+  /** The host name at which the nodes served the dashboard. Confined tokens cannot take it. */
+  readonly dashboardHost?: string;
   /** The services and jobs that had no running task, so the nodes could not confirm their version. */
   readonly uncheckedServices: readonly string[];
   /** The nodes that did not answer, or did not list their images. */

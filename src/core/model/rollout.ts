@@ -31,6 +31,8 @@ export type Rollout = {
   readonly unhealthyCount?: number;
   /** Set while edge nodes have yet to get the version of a finished rollout: its message once they all have it. */
   readonly finalMessage?: string;
+  /** Set if the rollout completed while all of its nodes were offline, so that no task had tried its version. */
+  readonly isUntried?: true;
   /**
    * `done` is the highest number of updated slots (replicas) so far, `total` is the total number of slots, and `atMs`
    * is when `done` last increased. The progress deadline is measured from `atMs`.

@@ -112,6 +112,8 @@ export type ServiceRoutes = {
   /** The full name, such as `shop_web`. */
   readonly name: string;
   readonly stack?: string;
+  /** Set if a confined token can change the stack. Its DNS names then yield to other stacks'. Older agents ignore it. */
+  readonly isConfined?: true;
   /** The name inside the stack, such as `web`. Equals the full name if the service has no stack. */
   readonly shortName: string;
   /** The virtual IP address. Absent with `endpoint_mode: dnsrr`. */
@@ -155,7 +157,12 @@ export type NetworkRoutes = {
   readonly name: string;
   /** If true, the network gives its members no access to addresses outside the cluster. */
   readonly internal: boolean;
+  /** Agents only store it, for a coordinator that is restored from a backup. Absent in routes of 0.2.0 and earlier. */
+  readonly ownership?: NetworkOwnership;
 };
+
+/** The fields of a network's record that say who controls it. */
+export type NetworkOwnership = { readonly stack?: string; readonly external: boolean; readonly isKeptForOthers?: true };
 
 /**
  * The hosts and paths that are routed to a service. Its endpoints are in its ServiceRoutes section. Key:

@@ -1,5 +1,7 @@
 // Validates stack names. The names of a stack's services, volumes and networks start with the stack's name. Pure.
 
+import { DavitError } from "./errors.ts";
+
 const STACK_NAME = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
 export function isStackName(name: string): boolean {
@@ -23,4 +25,15 @@ export function matchesStack(pattern: string, stack: string | undefined): boolea
 /** Whether some stack matches both patterns. */
 export function patternsOverlap(a: string, b: string): boolean {
   return matchesStack(a, b) || matchesStack(b, a);
+}
+
+/** The refusal of a token whose stack or pattern does not cover `stack`. */
+export function otherStackError(
+  token: { readonly name: string; readonly stack: string },
+  stack: string | undefined,
+  options: { readonly hint?: string } = {},
+): DavitError {
+  const target = stack === undefined ? "this request names no stack" : `this is ${stack}`;
+  const message = `permission denied: the token '${token.name}' is for the stack ${token.stack}, but ${target}`;
+  return new DavitError("forbidden", message, options);
 }

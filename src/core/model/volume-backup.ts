@@ -26,6 +26,8 @@ export type Snapshot = {
   readonly bytes?: number;
   /** True if the snapshot is from a failed backup and lacks files that could not be read. */
   readonly isIncomplete?: true;
+  /** The ID of the volume that made it. Absent for davit 0.2.0, and for snapshots that were made with restic alone. */
+  readonly volumeId?: string;
 };
 
 /** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
@@ -47,6 +49,8 @@ export type BackupRun = {
    * current and the restored data.
    */
   readonly mayDeletePrevious?: true;
+  /** With `mayDeletePrevious`: the node's fingerprint of the data at the request. No other data may be deleted. */
+  readonly deletableFingerprint?: string;
   /**
    * For a backup: the user has confirmed that it should run although the volume is new or empty. This needs
    * confirmation because new snapshots may cause the retention policy to delete the existing backups.
@@ -71,8 +75,12 @@ type RunFailure = {
   readonly message: string;
   /** Earlier releases omit it, so read it with `backupFailureCauseOf`. */
   readonly cause?: BackupFailureCause;
+  /** Set if the cause is that the repository has the backups of an earlier volume. Earlier releases omit it. */
+  readonly hasEarlierBackups?: true;
   readonly madeNoSnapshot?: true;
 };
+
+export type BackupFailureText = Pick<RunFailure, "message" | "hasEarlierBackups">;
 
 /**
  * `refused`: a backup of a new or empty volume could have displaced earlier backups. `data_deleted`: a failed restore
@@ -87,6 +95,8 @@ export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
  * yet.
  */
 export type FailedBackups = {
+  /** The volume whose backups have failed. */
+  readonly volumeId?: string;
   /** The ID of the last complete snapshot. */
   readonly lastCompleteSnapshotId?: string | undefined;
   /** The period in which backups have failed since that snapshot. */
@@ -102,10 +112,22 @@ export type SnapshotSize = { readonly snapshot: string; readonly bytes: number }
 export type DataOrigin = { readonly nodeId: NodeId; readonly generation?: string };
 
 /** The backups of data that is no longer in use: `snapshot`, which was made at `untilMs`, and all older ones. */
-export type KeptBackups = { readonly snapshot: string; readonly untilMs: number };
+export type KeptBackups = {
+  readonly snapshot: string;
+  readonly untilMs: number;
+  /** Set if `snapshot` is from a failed backup. Its ID changes when it is tagged as incomplete. */
+  readonly isIncomplete?: true;
+  /** Set if the volume did not make all of them, so that another cluster may still need them. */
+  readonly mayBeForeign?: true;
+  /** Set if they are kept only because davit 0.2.0 made them, and nothing suggests that the data has changed. */
+  readonly isOnlyForOldVersion?: true;
+};
 
 /** A volume's last backup, as its node has recorded it beside the data. `repository` is as the user wrote it. */
 export type BackupNote = { readonly repository: string; readonly snapshot: string; readonly atMs: number };
+
+/** See `lastBackupBeforeDataLoss` and `isRetentionUnconfirmed`. */
+export type RetentionPause = "data_loss" | "unconfirmed";
 
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
@@ -133,11 +155,19 @@ export type VolumeBackup = {
     readonly snapshot: string;
     readonly bytes: number;
     readonly warnings?: readonly string[];
+    /** Why the backup has removed no old ones. Read it with `lastBackupWarnings`. */
+    readonly retentionPauses?: readonly RetentionPause[];
+    /** The newest snapshots that the repository had after this backup. They reveal those of somebody else. */
+    readonly seenSnapshots?: readonly string[];
+    /** Set when the coordinator is restored from a backup, which may not know the volume's latest backups. */
+    readonly mayBeOutdated?: true;
     /** The number of regular files. Absent if the agent did not count them. */
     readonly files?: number;
     /** Set if nearly all files were deleted or rewritten since the previous backup. */
     readonly isRewritten?: true;
     readonly origin?: DataOrigin;
+    /** Set if davit 0.2.0 made the backup, so that `origin` is only the data that the volume had at the upgrade. */
+    readonly isOriginAssumed?: true;
     /** Set if the node in `origin` has saved a note about this snapshot next to the volume's data. */
     readonly isNotedOnNode?: true;
     /** Set if two passwords open the repository: a random one from davit 0.2.0, and the derived default password. */
@@ -175,7 +205,12 @@ export type VolumeBackup = {
   /** The error of each operation whose last run failed. */
   readonly lastFailures?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
   /** The last check of the repository. `settingsKey` identifies the settings and secrets that it was made with. */
-  readonly repositoryCheck?: { readonly settingsKey: string; readonly atMs: number; readonly failure?: string };
+  readonly repositoryCheck?: {
+    readonly settingsKey: string;
+    readonly atMs: number;
+    readonly failure?: string;
+    readonly hasEarlierBackups?: true;
+  };
   /** The next scheduled backup and verification. */
   readonly nextRuns?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

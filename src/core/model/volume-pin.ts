@@ -26,10 +26,22 @@ export type VolumePin = {
   /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
   readonly staleNodeIds?: readonly NodeId[];
   /**
+   * The nodes with files in a Docker volume of this name that davit has neither created nor used, such as one from Docker
+   * Compose. davit never chooses such a node by itself, and never deletes that volume.
+   */
+  readonly otherDataNodeIds?: readonly NodeId[];
+  /**
    * The nodes whose stale data was left by moves, so that the current data began with all of its writes. Valid only
    * while `generation` is the current one: any other change of the data starts a new generation.
    */
   readonly movedFrom?: { readonly generation: string; readonly nodeIds: readonly NodeId[] };
+  /**
+   * The nodes in `staleNodeIds` whose data was current when it was given up, so that its last writes were not copied.
+   * The current data lacks those after `sinceMs`. That time is absent if it is unknown, or if the volume started empty.
+   */
+  readonly givenUpOn?: readonly { readonly nodeId: NodeId; readonly sinceMs?: number }[];
+  /** Set by a promotion if the last backup was newer than the second copy. Cleared when the data is replaced. */
+  readonly skippedBackup?: { readonly snapshot: string; readonly newerByMs: number; readonly promotedAtMs: number };
   /**
    * The history that a node last reported for the current data. If that node later has an earlier generation, its disk
    * has gone back in time, as after the restore of a virtual machine's snapshot.
@@ -104,9 +116,13 @@ export type UnreportedHost = {
    * Set if the host joined after the backup was made, so the restored state has no record of it.
    */
   readonly hasJoinedAfterBackup?: true;
+  /** Set if its node was removed while volumes waited for all nodes, and nobody has confirmed it dead. */
+  readonly wasRemoved?: true;
+  /** With `wasRemoved`: its SSH port, because the remaining nodes may share its address. */
+  readonly port?: number;
   /** Set for an edge node, whose `host` is not unique. */
   readonly site?: string;
-  /** For an edge node that joined after the backup: the only volumes that may have data there. */
+  /** The only volumes that wait for it, as for an edge node. If absent, all do. */
   readonly volumeIds?: readonly VolumeId[];
 };
 

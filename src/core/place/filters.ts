@@ -9,7 +9,7 @@ import { engineDownCondition } from "../facts/nodes.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
-import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
+import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
@@ -147,6 +147,11 @@ function checkVolumes(
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
     if (nodeIds.length === 0 && staleNodeIds.includes(node.id))
       return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);
+    if (nodeIds.length === 0 && hasOtherDataOn(world.state, [volume], node.id))
+      return failure(
+        `has other data in a Docker volume ${volume.name}`,
+        `have other data in a Docker volume ${volume.name}`,
+      );
     if (nodeIds.length === 0 || nodeIds.includes(node.id)) continue;
     return failure(`does not have volume ${volume.name}`, `do not have volume ${volume.name}`);
   }

@@ -2,6 +2,7 @@
 // This avoids stopping a service for a move to a node that cannot run it. Pure.
 
 import { mainSiteNodes } from "../facts/sites.ts";
+import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volume-replicas.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import { copyState, versionKey, type World } from "../model/world.ts";
@@ -21,10 +22,17 @@ export function bestNodeFor(
   from: NodeId,
   exclusionReasonOf: (id: NodeId) => string | undefined = () => undefined,
 ): { readonly nodeId: NodeId } | { readonly reason: string } {
+  const volumes = volumeIds.map((id) => ({ id }));
+  const otherDataReason = (id: NodeId): string | undefined =>
+    hasOtherDataOn(world.state, volumes, id) ? OTHER_DATA_REASON : undefined;
   const reasons: string[] = [];
   for (const { id, name } of nodesByRank(world, nowMs, volumeIds)) {
     if (id === from) continue;
-    const problem = targetNodeProblem(world, nowMs, volumeIds, id) ?? exclusionReasonOf(id);
+    const problem =
+      targetNodeProblem(world, nowMs, volumeIds, id) ??
+      exclusionReasonOf(id) ??
+      otherDataReason(id) ??
+      unlistedReason(world, name);
     if (problem === undefined) return { nodeId: id };
     reasons.push(`${name}: ${problem}`);
   }
@@ -90,4 +98,11 @@ export function targetNodeProblem(
     }
   }
   return undefined;
+}
+
+/** After a restore of the coordinator, a node that returns may have an old copy of which davit does not know yet. */
+function unlistedReason({ state }: World, nodeName: string): string | undefined {
+  const [cluster] = state.cluster.values();
+  const isUnlisted = cluster?.unreportedHosts?.some(({ name }) => name === nodeName) === true;
+  return isUnlisted ? "davit has not listed its volumes yet" : undefined;
 }

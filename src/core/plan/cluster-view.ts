@@ -50,6 +50,7 @@ import {
 } from "../place/place.ts";
 import { type PlacementRequest, placementRequest, volumeNames } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
+import { exceededTaskLimit } from "./jobs/task-limit.ts";
 import { blocksPlacement } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import type { Wait } from "./wait.ts";
@@ -96,6 +97,8 @@ type PlacementTarget = {
 export class ClusterView {
   readonly nowMs: number;
   readonly #world: World;
+  /** The jobs that start an overlapping run in this plan. */
+  readonly #overlappingJobs: ServiceId[] = [];
   readonly #presence: TrackedPresence;
   /** Tasks that this plan stops. */
   readonly #stopping = new Map<TaskId, Task>();
@@ -167,6 +170,13 @@ export class ClusterView {
   /** Returns the stored state of a job and its stored runs, oldest first. */
   jobOf(service: Service): { readonly job: JobState | undefined; readonly runs: readonly JobRun[] } {
     return { job: this.#world.state.job.get(service.id), runs: runsOf(this.#world, service) };
+  }
+
+  /** Reserves the tasks of a run that overlaps with another. If the stack's limit leaves no room, returns that limit. */
+  reserveOverlappingRun({ id, stack }: Service): string | undefined {
+    const limit = exceededTaskLimit(this.#world.state, stack, [...this.#overlappingJobs, id]);
+    if (limit === undefined) this.#overlappingJobs.push(id);
+    return limit;
   }
 
   #version(id: ServiceId, number: number): ServiceVersion | undefined {

@@ -171,7 +171,9 @@ function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }:
 
 function keepOldestHealthy(builder: PlanBuilder, duplicateTasks: readonly EvaluatedTask[]): void {
   const keptTask = duplicateTasks.find(({ isHealthy }) => isHealthy);
-  if (keptTask === undefined) return;
+  const nodeId = keptTask?.record.nodeId;
+  // The status of a task on a silent node may be outdated. After a restore of the coordinator, it is from the backup.
+  if (nodeId === undefined || !builder.view.isNodeReady(nodeId)) return;
   for (const task of duplicateTasks)
     if (task !== keptTask) builder.stopGracefully(task, "one task too many in its slot");
 }

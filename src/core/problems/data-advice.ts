@@ -1,12 +1,15 @@
 // Builds the advice for a volume whose current data is unavailable. The options are the volume's second copy (a regularly
 // synced copy on another node), its last backup, and its old copies (outdated data that remains on a node). The newest
-// comes first. Copies without files follow, and an empty volume comes last. Pure.
+// comes first. Replaced data and copies without files follow, and an empty volume comes last. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */
 export type AgeMsOf = (time: string) => number;
+
+/** More would bury the rest of the advice. `davit volume ls` lists all. */
+const MAX_REPLACED_OPTIONS = 3;
 
 /** A command that brings data back. `at` is the time of that data, if it is known. */
 type RecoveryOption = { readonly text: string; readonly at: string | undefined; readonly isEmpty: boolean };
@@ -26,7 +29,9 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
   const options: RecoveryOption[] = [];
   if (copy?.at !== undefined) {
     const note = `the second copy on ${copy.node}, ${formatAge(copy.at)} old${copy.isOfEarlierData === true ? ", from before the last import or restore" : ""}`;
-    options.push(copyOption(`davit volume promote ${name}`, copy.node, copy.at, note));
+    const caveat =
+      copy.includesIntactVolumes === true ? "; the intact volumes of its services go back to that time too" : "";
+    options.push(copyOption(`davit volume promote ${name}`, copy.node, copy.at, note + caveat));
   }
   if (backup?.lastAt !== undefined || backup?.repository !== undefined) {
     const note =
@@ -44,7 +49,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
       copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, `an old copy${lastUse}${comparison}`),
     );
   }
-  const recoveryOptions = options
+  const recoveryOptions = [...options, ...replacedDataOptions(volume, formatAge)]
     .toSorted((a, b) => Number(a.isEmpty) - Number(b.isEmpty) || (b.at ?? "").localeCompare(a.at ?? ""))
     .map(({ text }) => text);
   const emptyCommand = node === undefined ? `davit volume forget ${name}` : `davit volume adopt ${name} --node ${node}`;
@@ -53,6 +58,18 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
       ? `run ${emptyCommand} (an empty volume: davit knows of no other copy and no backup)`
       : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${emptyCommand} (an empty volume)`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
+}
+
+/** These options have no time, because the data may be much older than its replacement. */
+function replacedDataOptions(
+  { replacedData = [] }: VolumeView,
+  formatAge: (time: string) => string,
+): readonly RecoveryOption[] {
+  return replacedData.slice(0, MAX_REPLACED_OPTIONS).map(({ name, node, at }) => {
+    const caveat = name.endsWith("-unfinished") ? ", but files may be missing" : "";
+    const text = `davit volume use ${name} (replaced data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
+    return { text, at: undefined, isEmpty: false };
+  });
 }
 
 /** Tells the user where davit keeps the partial data of a second copy whose first sync never finished. */

@@ -63,7 +63,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.volumeWaitHintOf),
     ),
-    ...views.volumes.flatMap((volume) => volumeProblems(volume, views.ageMsOf)),
+    ...views.volumes.flatMap((volume) => volumeProblems(volume, views.ageMsOf, views.volumes)),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.channels.flatMap(channelProblems),

@@ -32,10 +32,13 @@ export function restoreProblems(
     (item) => item.kind !== "service" || item.serviceId === undefined || serviceIds.includes(item.serviceId),
   );
   const missingNodeGroups = unreportedHosts
-    .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
-    .map(({ name, host, site }): MissingGroup => ({
+    .filter(({ hasJoinedAfterBackup, wasRemoved }) => (hasJoinedAfterBackup ?? wasRemoved) === true)
+    .map(({ name, host, site, wasRemoved }): MissingGroup => ({
       title: `the node ${name}`,
-      reason: "it joined after the backup was made",
+      reason:
+        wasRemoved === true
+          ? "it was removed, and may have the newest data of a volume"
+          : "it joined after the backup was made",
       remedy: `Run ${addAgainCommand({ name, host, site })}. ${ADD_AGAIN_WARNING}. If it is gone for good, run davit node confirm-dead ${name}.`,
     }));
   return [

@@ -5,7 +5,7 @@
 import type { StackGrantsView } from "../../contract/grants.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { isActiveToken } from "../commands/tokens.ts";
-import { renderGrants } from "../model/grants.ts";
+import { countsInOldTasks, renderGrants } from "../model/grants.ts";
 import type { UserToken } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { createProblem, subjectOf } from "./problem.ts";
@@ -57,7 +57,7 @@ export function grantProblems(
             severity: "warning",
             summary: `cannot start or open the containers of ${stack}`,
             reason: `the token is confined, and the stack has settings that are not granted: ${missing.join(", ")}`,
-            remedy: `Deploy ${stack} without these settings, or let an admin run davit grant add ${stack} ${renderGrants(missing)}`,
+            remedy: `${missing.some(countsInOldTasks) ? "Remove the services that have these settings with davit service rm, and deploy without them" : `Deploy ${stack} without these settings`}, or let an admin run davit grant add ${stack} ${renderGrants(missing)}`,
             grants: missing,
           },
           stack,

@@ -6,6 +6,7 @@ import type { VolumeBackupView } from "../../contract/backups.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
+import { formatRoundedDuration } from "../facts/rollouts.ts";
 import {
   DAMAGE_ADVICE,
   isUnresolvedFailure,
@@ -21,9 +22,19 @@ import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
  */
 export const KEPT_COPY_WARNING_MS = 86_400_000;
 
+/** Long enough to be seen after an automatic promotion on a weekend. The backup itself stays. */
+const SKIPPED_BACKUP_WARNING_MS = 3 * 86_400_000;
+
+/** A restore that lasts longer is shown even without a known reason: restic retries a silent repository for minutes. */
+const SLOW_RESTORE_MS = 60_000;
+
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
-export function volumeProblems(volume: VolumeView, ageMsOf: AgeMsOf): readonly ClusterProblem[] {
+export function volumeProblems(
+  volume: VolumeView,
+  ageMsOf: AgeMsOf,
+  allVolumes: readonly VolumeView[] = [],
+): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
   return [
     blockedVolumeProblem(volume),
@@ -31,9 +42,12 @@ export function volumeProblems(volume: VolumeView, ageMsOf: AgeMsOf): readonly C
     removedNodeProblem(volume, ageMsOf),
     outsideDataProblem(volume),
     keptCopyProblem(volume, ageMsOf),
+    oldCopyWritesProblem(volume, allVolumes),
+    skippedBackupProblem(volume, ageMsOf),
     unplacedReplicaProblem(volume),
     moveProblem(volume),
     replicaProblem(volume),
+    pendingRestoreProblem(volume, ageMsOf),
     ...backupSettingsProblems(volume),
     ...backupProblems(volume),
   ]
@@ -77,20 +91,21 @@ function blockedVolumeProblem({ hold: blockReason }: VolumeView): ProblemDetails
 }
 
 function missingDataProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
-  const { name, isMissing, missingOn = [], tiedTo, nodes } = volume;
+  const { name, isMissing, missingOn = [], tiedTo, nodes, services = [] } = volume;
   const [node] = isMissing === true ? (tiedTo ?? nodes) : missingOn;
   if (node === undefined) return undefined;
   const advice =
     isMissing === true
       ? recoveryAdvice(volume, ageMsOf, node)
       : `bring its data back with davit volume import ${name} --node ${node}, or let the global service start there without it: davit volume adopt ${name} --node ${node}`;
+  const removal = services.length === 0 ? ` No service uses it. If it is not needed, run davit volume rm ${name}.` : "";
   return {
     kind: "volume_data_missing",
     severity: "error",
     summary: `is gone from ${node}`,
     reason:
-      "it was deleted outside davit, for example with docker volume prune, or by an import or a restore with --delete-previous that has not finished",
-    remedy: `To go on, ${advice}.`,
+      "the node no longer has its data, and davit has no record of why. Possible causes are a disk that is not mounted, docker volume rm or prune on the host, an import or a restore with --delete-previous that has not finished, and a deletion with davit that a restored coordinator does not know of",
+    remedy: `To go on, ${advice}.${removal}`,
   };
 }
 
@@ -111,8 +126,57 @@ function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeMsOf): Prob
     kind: "volume_copy_kept",
     severity: "warning",
     summary: `has data that ${replaced.volume} no longer has`,
-    reason: `most of the data of ${replaced.volume} was deleted or rewritten, or its disk went back to an earlier state, so davit has kept its earlier second copy`,
+    reason: `most of the data of ${replaced.volume} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so davit has kept its earlier second copy`,
     remedy: `To get that data back, run davit volume use ${name}. If it is not needed, run davit volume rm ${name}.`,
+  };
+}
+
+/** While the volume is on hold or its current data is gone, the problem about that names the old copies. */
+function oldCopyWritesProblem(volume: VolumeView, allVolumes: readonly VolumeView[]): ProblemDetails | undefined {
+  const { name, nodes, oldCopyWrites = [], hold, isMissing } = volume;
+  const [first, second] = oldCopyWrites;
+  if (first === undefined || hold !== undefined || isMissing === true) return undefined;
+  const formatTime = (time: string): string => `${time.slice(0, 10)} ${time.slice(11, 19)} UTC`;
+  const current = nodes.length === 0 ? "the current data" : `the current data on ${nodes.join(", ")}`;
+  const reasons = oldCopyWrites.map(({ node, since, until }) => {
+    const end = until === undefined ? "until its task there ended" : `until ${formatTime(until)}`;
+    return since === undefined
+      ? `the old copy on ${node} was in use ${end}, and ${current} does not continue it`
+      : `${current} lacks what was written on ${node} from ${formatTime(since)} ${end}`;
+  });
+  const node = second === undefined ? first.node : "NODE";
+  const wayBack = oldCopyWrites.every((copy) => lacksOtherVolume(copy.node, volume, allVolumes))
+    ? `To go back to it, run davit volume import ${name} < old.tar; the current data then stays as replaced data. Its services cannot return to that node, which lacks another of their volumes.`
+    : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes an old copy. To take back this volume alone, without the others of its services, import that archive.`;
+  return {
+    kind: "volume_old_copy_has_writes",
+    severity: "warning",
+    summary: `may have writes that are only in its old copy on ${oldCopyWrites.map((copy) => copy.node).join(", ")}`,
+    reason: reasons.join("; "),
+    remedy: `To look at the old copy, run davit volume export ${name} --node ${node} > old.tar. ${wayBack} If it is not needed, delete all old data of the volume with davit volume prune ${name}.`,
+  };
+}
+
+/** Whether the volume's services need other data that this node does not have, so that `volume use` is refused. */
+function lacksOtherVolume(node: string, volume: VolumeView, allVolumes: readonly VolumeView[]): boolean {
+  return allVolumes.some(
+    ({ id, services = [], nodes, oldOn = [], copy }) =>
+      id !== volume.id &&
+      services.some((service) => volume.services?.includes(service)) &&
+      nodes.some((other) => volume.nodes.includes(other)) &&
+      ![...nodes, ...oldOn, copy?.at && copy.node].includes(node),
+  );
+}
+
+function skippedBackupProblem({ name, skippedBackup }: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
+  if (skippedBackup === undefined || ageMsOf(skippedBackup.promotedAt) >= SKIPPED_BACKUP_WARNING_MS) return undefined;
+  const { snapshot, newerByMs } = skippedBackup;
+  return {
+    kind: "volume_backup_has_writes",
+    severity: "warning",
+    summary: "may lack writes that one of its backups has",
+    reason: `it continues from its second copy, and backup ${snapshot} is ${formatRoundedDuration(Math.ceil(newerByMs / 1_000) * 1_000)} newer than that copy`,
+    remedy: `To use the backup, run davit volume restore ${name} --snapshot ${snapshot}; the current data then stays as replaced data. Otherwise do nothing: this warning ends three days after the promotion.`,
   };
 }
 
@@ -180,11 +244,24 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
   };
 }
 
+/** Reports a restore that the user may have forgotten, because it goes on after Ctrl-C. */
+function pendingRestoreProblem({ name, backup }: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
+  const { run } = backup ?? {};
+  if (run?.kind !== "restore" || (run.message === undefined && ageMsOf(run.since) < SLOW_RESTORE_MS)) return undefined;
+  return {
+    kind: "volume_restore_pending",
+    severity: "warning",
+    summary: "has an unfinished restore, which will replace its data",
+    reason: run.message ?? "the backup has not arrived yet",
+    remedy: `davit continues by itself, and makes no backups of the volume meanwhile. To cancel the restore, run davit volume restore ${name} --cancel.`,
+  };
+}
+
 type BackupFailure = NonNullable<VolumeBackupView["failures"]>[number];
 
 function backupRemedy(name: string, { kind: operation, message, cause }: BackupFailure): string {
   if (indicatesRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
-  if (cause === "refused") return "The existing backups are unchanged. Run one of these commands.";
+  if (cause === "refused") return "The existing backups are unchanged. Choose one of these ways.";
   if (operation === "backup" && isRepositoryMissing(message))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
   if (cause === "data_deleted")
@@ -196,13 +273,13 @@ function backupRemedy(name: string, { kind: operation, message, cause }: BackupF
 
 /** Reports what prevents backups (`obstacles`), or else the warnings of the last backup. */
 function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const { obstacles, warnings, hasShrunk } = backup ?? {};
+  const { obstacles, warnings, hasShrunk, hasProtectedBackups } = backup ?? {};
   const common = { severity: "warning", remedy: `Remove the cause, then run davit volume backup ${name}.` } as const;
   if (obstacles !== undefined)
     return [{ ...common, kind: "volume_backup_blocked", summary: "cannot be backed up", reason: obstacles.join("; ") }];
   if (warnings === undefined) return [];
   const reason = warnings.join("; ");
-  const remedy = hasShrunk === true ? "Run one of these commands." : common.remedy;
+  const remedy = hasShrunk === true && hasProtectedBackups === true ? "Run one of these commands." : common.remedy;
   return [{ ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason, remedy }];
 }
 

@@ -77,10 +77,10 @@ export type RestoreRequest = {
   readonly volume: string;
   readonly snapshot: Snapshot;
   /**
-   * If true, a restore may delete the volume's files first. It does so only if there is not enough space for the
-   * snapshot otherwise.
+   * A restore may delete the volume's files first if `fingerprintData` still returns this value. It does so only if
+   * there is not enough space for the snapshot otherwise.
    */
-  readonly mayDeletePrevious?: boolean;
+  readonly deletableFingerprint?: string | undefined;
 };
 
 export type VerifyResult = { readonly files: number; readonly bytes: number };
@@ -159,6 +159,12 @@ export type BackupOperations = {
 
 /** The tag of a snapshot that is incomplete because some files could not be read. */
 export const INCOMPLETE_TAG = "davit-incomplete";
+
+/**
+ * A snapshot names the volume that made it in an exclude pattern, which matches no file. A tag would not do, because the
+ * retention policy counts snapshots with different tags apart.
+ */
+export const VOLUME_ID_PATTERN_PREFIX = "/made-by-davit-volume/";
 
 /**
  * The start of the error message for a snapshot that does not have the layout of davit's backups. This error is

@@ -2,13 +2,16 @@
 // replies with the layers it already has, and the coordinator sends the rest. If the coordinator is unavailable, an
 // agent fetches images from other nodes.
 
-import type { ImageBlob, ImageContent } from "../model/image.ts";
+import type { ImageBlob, ImageContent, ImagePush } from "../model/image.ts";
 
 /** The lowest PROTOCOL_VERSION whose agents support stored images. */
 export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
 
+/** The node records these pushes for a restore of the coordinator. Older agents ignore them. */
+type WithPushes = { readonly pushes?: readonly ImagePush[] };
+
 /** `layers` are the layer digests, base layer first. Absent if the coordinator does not have the image. */
-export type CheckImageRequest = { readonly reference: string; readonly layers?: readonly string[] };
+export type CheckImageRequest = WithPushes & { readonly reference: string; readonly layers?: readonly string[] };
 /** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
 export type CheckImageResponse = { readonly hasImage: boolean; readonly knownLayers: number };
 
@@ -46,7 +49,7 @@ export type OfferImageRequest = {
 };
 
 /** The stored images that the node must keep. It removes all others. */
-export type PruneImagesRequest = { readonly references: readonly string[] };
+export type PruneImagesRequest = WithPushes & { readonly references: readonly string[] };
 /** `isDone` is false while a container or task still uses an image that should be removed. */
 export type PruneImagesResponse = { readonly isDone: boolean };
 

@@ -1,7 +1,8 @@
 // Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
 
+import { indicatesRepositoryDamage } from "../facts/volume-backups.ts";
 import type { Snapshot } from "../model/volume-backup.ts";
-import { INCOMPLETE_TAG } from "./backup-calls.ts";
+import { INCOMPLETE_TAG, VOLUME_ID_PATTERN_PREFIX } from "./backup-calls.ts";
 
 /** The length of the IDs that restic shows. */
 const SHORT_ID_CHARS = 8;
@@ -14,6 +15,7 @@ type ListedSnapshot = {
   readonly short_id: string;
   readonly time: string;
   readonly tags?: readonly string[];
+  readonly excludes?: readonly string[];
   /** Since restic 0.17. */
   readonly summary?: { readonly total_bytes_processed?: number };
 };
@@ -41,13 +43,19 @@ export function parseExpiredSnapshots(output: string, parseTime: (iso: string) =
 
 function snapshotsOf(listed: readonly ListedSnapshot[], parseTime: (iso: string) => number): readonly Snapshot[] {
   return listed
-    .map(({ short_id: id, time, tags = [], summary }): Snapshot => ({
+    .map(({ short_id: id, time, tags = [], excludes = [], summary }): Snapshot => ({
       id,
       atMs: parseTime(time),
       ...(summary?.total_bytes_processed === undefined ? {} : { bytes: summary.total_bytes_processed }),
       ...(tags.includes(INCOMPLETE_TAG) ? { isIncomplete: true } : {}),
+      ...volumeIdOf(excludes),
     }))
     .sort((a, b) => a.atMs - b.atMs);
+}
+
+function volumeIdOf(excludes: readonly string[]): Pick<Snapshot, "volumeId"> {
+  const pattern = excludes.find((candidate) => candidate.startsWith(VOLUME_ID_PATTERN_PREFIX));
+  return pattern === undefined ? {} : { volumeId: pattern.slice(VOLUME_ID_PATTERN_PREFIX.length) };
 }
 
 type Summary = { readonly snapshot_id: string; readonly total_bytes_processed: number; readonly data_added: number };
@@ -75,7 +83,10 @@ export function describeResticFailure(errorOutput: string): string {
     .map((line) => line.trim())
     .filter((line) => line !== "" && !STACK_LINE_PATTERN.test(line));
   const lockErrorLine = lines.find((line) => line.includes("already locked"));
-  return lockErrorLine ?? lines.slice(-MAX_ERROR_LINES).join("; ");
+  const lastLines = lines.slice(-MAX_ERROR_LINES);
+  // After damaged data, restic reports further errors for each file that it could not write.
+  const damage = lastLines.some(indicatesRepositoryDamage) ? [] : (lines.findLast(indicatesRepositoryDamage) ?? []);
+  return lockErrorLine ?? [damage, lastLines].flat().join("; ");
 }
 
 /** Matches the lines of a Go stack trace, which older versions print after some errors. */

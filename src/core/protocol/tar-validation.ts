@@ -41,13 +41,15 @@ export type ArchiveContents = {
  * has a path that tar refuses, or is followed by another archive.
  * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
  * on, and may throw to reject the archive. `diskBytes` estimates the disk space that the unpacked entries need.
+ * `checksHardLinks` also rejects a hard link without its target. That keeps all paths in memory.
  */
 export async function* validateTarStream(
   action: string,
   chunks: AsyncIterable<Uint8Array>,
   onEnd: (contents: ArchiveContents, diskBytes: number) => void = () => undefined,
+  { checksHardLinks = false }: { readonly checksHardLinks?: boolean } = {},
 ): AsyncGenerator<Uint8Array> {
-  const reader = readEntries(action);
+  const reader = readEntries(action, checksHardLinks ? createHardLinkCheck(action) : () => undefined);
   let step = reader.next();
   let buffered: Uint8Array[] = [];
   let readBytes = 0;
@@ -97,9 +99,38 @@ type TarParser<Result> = Generator<{ readonly bytes: number; readonly needsData:
 const NEXT_BLOCK = { bytes: BLOCK_BYTES, needsData: true };
 
 /** The values that metadata entries override for the next entry. */
-type Overrides = { readonly path?: string; readonly size?: number };
+type Overrides = { readonly path?: string; readonly linkTarget?: string; readonly size?: number };
 
-function* readEntries(action: string): TarParser<[contents: ArchiveContents, diskBytes: number]> {
+type EntryCheck = (path: string, header: Buffer, overrides: Overrides) => void;
+
+/** tar can unpack a hard link only if its target is an earlier entry. */
+function createHardLinkCheck(action: string): EntryCheck {
+  const paths = new Set<string>();
+  return (path, header, { linkTarget = parseText(header.subarray(157, 257)) }) => {
+    if (typeOf(header) === "1" && !paths.has(segmentsOf(linkTarget).join("/")))
+      throw new DavitError(
+        "invalid_input",
+        `${action}: the archive lacks the target of the hard link ${JSON.stringify(path)}`,
+        {
+          hint: "make the archive again with: tar -c -C FOLDER .",
+        },
+      );
+    paths.add(segmentsOf(path).join("/"));
+  };
+}
+
+function typeOf(header: Buffer): string {
+  return header.toString("latin1", 156, 157);
+}
+
+function segmentsOf(path: string): readonly string[] {
+  return path.split("/").filter((part) => part !== "" && part !== ".");
+}
+
+function* readEntries(
+  action: string,
+  checkEntry: EntryCheck,
+): TarParser<[contents: ArchiveContents, diskBytes: number]> {
   let [files, diskBytes] = [0, 0];
   /**
    * The first segment of each entry's path, or "" for top-level files. Two different values are enough to rule out a
@@ -110,7 +141,7 @@ function* readEntries(action: string): TarParser<[contents: ArchiveContents, dis
   let header = yield NEXT_BLOCK;
   if (!isZeroBlock(header) && !hasValidChecksum(header)) throw notTarError(action, header);
   for (; !isZeroBlock(header); header = yield NEXT_BLOCK) {
-    const type = header.toString("latin1", 156, 157);
+    const type = typeOf(header);
     const isMetadata = METADATA_TYPES.includes(type);
     const size = (isMetadata ? undefined : overrides.size) ?? parseNumber(header.subarray(124, 136));
     if (!hasValidChecksum(header) || !Number.isSafeInteger(size) || size < 0) throw corruptArchiveError(action);
@@ -123,10 +154,11 @@ function* readEntries(action: string): TarParser<[contents: ArchiveContents, dis
     }
     const path = overrides.path ?? parsePath(header);
     if (path.split("/").includes("..")) throw parentFolderError(action, path);
+    checkEntry(path, header, overrides);
     const isFolder = type === "5" || type === "D" || path.endsWith("/");
     if (!isFolder) files++;
     diskBytes += isFolder ? DISK_BLOCK_BYTES : Math.ceil(size / DISK_BLOCK_BYTES) * DISK_BLOCK_BYTES;
-    const [first = "", ...rest] = path.split("/").filter((part) => part !== "" && part !== ".");
+    const [first = "", ...rest] = segmentsOf(path);
     if (folders.size < 2) folders.add(isFolder || rest.length > 0 ? first : "");
     overrides = {};
     let hasMoreSparseBlocks = type === "S" && header[SPARSE_FLAG_OFFSET.inHeader] !== 0;
@@ -150,6 +182,7 @@ function hasAnotherArchive(afterEnd: Buffer): boolean {
 
 function parseOverrides(type: string, data: Buffer): Overrides {
   if (type === "L") return { path: parseText(data) };
+  if (type === "K") return { linkTarget: parseText(data) };
   if (type !== "x" && type !== "X") return {};
   // Each record has the form "LENGTH key=value\n".
   const records = new Map<string, string>();
@@ -162,7 +195,12 @@ function parseOverrides(type: string, data: Buffer): Overrides {
   }
   const path = records.get("GNU.sparse.name") ?? records.get("path");
   const size = records.get("size");
-  return { ...(path === undefined ? {} : { path }), ...(size === undefined ? {} : { size: Number(size) }) };
+  const linkTarget = records.get("linkpath");
+  return {
+    ...(path === undefined ? {} : { path }),
+    ...(linkTarget === undefined ? {} : { linkTarget }),
+    ...(size === undefined ? {} : { size: Number(size) }),
+  };
 }
 
 function parsePath(header: Buffer): string {

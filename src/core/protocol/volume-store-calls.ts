@@ -15,7 +15,10 @@ export type StoredVolume = {
   readonly outsidePaths?: readonly string[];
   /** The last backup that this node has made of the volume. */
   readonly lastBackup?: BackupNote;
-  /** When the volume's top folder last changed. Absent if the agent is too old to report it. */
+  /**
+   * When the volume's top folder last changed, or any file if the data is davit's and has no history. Absent if the agent
+   * is too old to report it.
+   */
   readonly modifiedAtMs?: number;
   /**
    * Set if the data is mounted from somewhere else, through a volume driver or a mount option. Such a volume has no

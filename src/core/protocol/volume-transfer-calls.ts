@@ -99,6 +99,10 @@ export type TransferOperations = {
   };
   /** Returns the IDs of the volume's latest backups, which this node has recorded next to the data. */
   listRecordedSnapshots: { request: { readonly volume: string }; result: readonly string[] };
+  /** Returns a value that changes when a task has had the volume, or when any of its files has changed. */
+  fingerprintData: { request: { readonly volume: string }; result: string };
+  /** Rejects with `conflict` if a full disk or a container keeps the node from using its old copy or `replaced` data. */
+  checkOldData: { request: { readonly volume: string; readonly replaced?: string | undefined }; result: null };
   pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: PausedContainers };
   /**
    * Resumes the paused containers. Rejects if something else has resumed one of them earlier, because that container

@@ -16,7 +16,8 @@ import { specHashes } from "../model/spec-hash.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { versionKey } from "../model/world.ts";
 import { templateValues } from "../assignments/assignments.ts";
-import { adoptNetworks, adoptVolumes } from "./adopt-volumes.ts";
+import { adoptNetworks } from "./adopt-networks.ts";
+import { adoptVolumes } from "./adopt-volumes.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import type { AssignedTask } from "./reconstruct-container.ts";
 import { reconstructSpec, genericResourceIdsOf } from "./reconstruct-spec.ts";
@@ -45,7 +46,7 @@ export function adoptService(
   const run = isJobMode(service.mode) ? adoptRun(draft, service, newer, versions) : undefined;
   for (const foundTask of newer)
     adoptTask(draft, service, foundTask, versions.get(foundTask.assignment.templateHash), run);
-  for (const { assignment } of newer) adoptNetworks(draft, assignment, routes);
+  adoptNetworks(draft, id, routes);
   adoptVolumes(draft, service, all);
   const updatedService = isJobMode(service.mode) ? service : withNewestVersion(draft, service, all, versions);
   if (updatedService !== existing)

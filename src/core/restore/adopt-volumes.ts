@@ -1,20 +1,21 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
-// moved since the backup. No task may start on stale data. Also recreates networks that the backup lacks. Pure.
+// moved since the backup. No task may start on stale data. Pure.
 
+import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { tiedNodesOf } from "../facts/tied-nodes.ts";
 import { ChangeSet } from "../commands/change-set.ts";
 import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import { fitsOneStack } from "../confinement/stack-scope.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { Network, Service, Volume } from "../model/records.ts";
-import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
+import type { Service, Volume } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/service-spec.ts";
 import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
+import type { State } from "../model/world.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
-import type { ReportedTask } from "./reports.ts";
+import { confinedStacksOf, majorityRoutes, type NodeReports, type ReportedTask } from "./reports.ts";
 
 /**
  * Creates any missing records for the volumes that a service's running tasks mount, and records which nodes hold their
@@ -162,31 +163,20 @@ function pinVolume(
   draft.apply(...stopChanges.finish(undefined).changes);
 }
 
-/** Creates the networks of a service that are missing from the backup. */
-export function adoptNetworks(
-  draft: AdoptionBuilder,
-  assignment: TaskAssignment,
-  routes: readonly RoutesSection[],
-): void {
-  const service = routes.find((section) => section.kind === "service" && section.serviceId === assignment.serviceId);
-  if (service?.kind !== "service") return;
-  const existingNames = new Set([...draft.state.network.values()].map(({ name }) => name));
-  for (const { network: name } of service.networks) {
-    if (existingNames.has(name)) continue;
-    const networkSection = routes.find(
-      (section): section is NetworkRoutes => section.kind === "network" && section.name === name,
-    );
-    const record: Network = {
-      id: draft.context.newId<"network">(),
-      index: 1,
-      createdAtMs: draft.context.nowMs,
-      name,
-      ...(assignment.stack === undefined ? {} : { stack: assignment.stack }),
-      driver: "bridge",
-      internal: networkSection?.internal ?? false,
-      labels: {},
-      external: false,
-    };
-    draft.apply({ op: "put", kind: "network", record });
+/**
+ * Takes a new volume away from a confined stack if a task of another stack mounts it too. That stack may have created it
+ * under this name, and a confined token could delete its data.
+ */
+export function disownSharedVolumes(draft: AdoptionBuilder, backup: State, reports: NodeReports): void {
+  const confinedOnNodes = confinedStacksOf(majorityRoutes(backup, reports));
+  const tasks = [...reports.values()].flatMap((report) => report.tasks);
+  for (const { stack, isReconstructed: _, ...volume } of draft.state.volume.values()) {
+    if (stack === undefined || backup.volume.has(volume.id)) continue;
+    if (!confinedOnNodes.includes(stack) && !hasConfinedWriter(backup, stack)) continue;
+    const declaredName = volume.replica?.templateName ?? volume.name;
+    const mountsVolume = ({ volumes, slot }: TaskAssignment): boolean =>
+      volumes.some(({ name }) => (declaredVolumeName(name, slot) ?? name) === declaredName);
+    if (tasks.some((task) => task.stack !== stack && mountsVolume(task)))
+      draft.apply({ op: "put", kind: "volume", record: { ...volume, isUnclaimed: true } });
   }
 }

@@ -2,10 +2,11 @@
 // task that is missing from the backup is adopted: records are created for it and its service. If a node no longer has
 // a task, the task's record is deleted, so that the planner refills its slot. Pure.
 
+import { stateRank } from "../assignments/merge-status.ts";
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
-import type { Change, Service, Task } from "../model/records.ts";
+import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
 import { withoutIdleReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
@@ -13,8 +14,11 @@ import { type State, versionKey } from "../model/world.ts";
 import { volumeNames } from "../place/placement-request.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
 import { ADD_AGAIN_WARNING, addAgainCommand } from "./add-again.ts";
+import { adoptNetworkOwners } from "./adopt-networks.ts";
 import { adoptService } from "./adopt-service.ts";
+import { disownSharedVolumes } from "./adopt-volumes.ts";
 import { type AdoptionContext, AdoptionBuilder } from "./draft.ts";
+import { releaseReusedAddresses } from "./release-addresses.ts";
 import {
   majorityRoutes,
   type ReportedTask,
@@ -22,6 +26,7 @@ import {
   tasksOfUnknownVersions,
   type NodeReports,
 } from "./reports.ts";
+import { disownReusedNames, servicesWithLostAccess } from "./reused-names.ts";
 
 export type Adoption = {
   readonly changes: readonly Change[];
@@ -53,6 +58,12 @@ export function adoptRunningTasks(backup: State, reports: NodeReports, context: 
   resetAttempts(draft, reports);
   stopSupersededServices(draft, backup, tasksOnNodes);
   stopServicesOnFormerVolumes(draft, backup, reports);
+  adoptNetworkOwners(draft, routes);
+  disownSharedVolumes(draft, backup, reports);
+  releaseReusedAddresses(draft, reports, routes);
+  disownReusedNames(draft, backup, reports);
+  for (const service of servicesWithLostAccess(backup, draft.state, reports))
+    stopService(draft, service, "its confined stack may no longer own a volume, network or secret that it uses");
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
   cancelExpiries(draft);
@@ -86,16 +97,22 @@ function tasksEndedSinceBackup(
 }
 
 /**
- * Lets the next report replace the status of each task on a node that has not answered. An attempt is one run of a
- * task's container. If the node has lost its record of the task since the backup, it counts from attempt 1 again.
- * Without this reset, its reports would be dropped as outdated.
+ * Lets the next report replace the status of each task, unless its node has reported the same status or a later one. An
+ * attempt is one run of a task's container. If the node has lost its record of the task since the backup, it counts
+ * from attempt 1 again. Without this reset, its reports would be dropped as outdated.
  */
 function resetAttempts(draft: AdoptionBuilder, reports: NodeReports): void {
   for (const { id, nodeId } of draft.state.task.values()) {
     const status = draft.state.taskStatus.get(id);
-    if (nodeId === undefined || reports.has(nodeId) || status === undefined || hasTerminated(status)) continue;
-    draft.apply({ op: "put", kind: "taskStatus", record: { ...status, attempt: 0 } });
+    if (nodeId === undefined || status === undefined || hasTerminated(status)) continue;
+    const reported = reports.get(nodeId)?.statuses.find((candidate) => candidate.id === id);
+    if (reported === undefined || isEarlier(reported, status))
+      draft.apply({ op: "put", kind: "taskStatus", record: { ...status, attempt: 0 } });
   }
+}
+
+function isEarlier(a: TaskStatus, b: TaskStatus): boolean {
+  return (a.attempt - b.attempt || stateRank(a.state) - stateRank(b.state)) < 0;
 }
 
 /**
@@ -137,9 +154,10 @@ function stopServicesOnFormerVolumes(draft: AdoptionBuilder, backup: State, repo
 }
 
 function stopService(draft: AdoptionBuilder, service: Service, reason: string): void {
-  const record = { ...withoutIdleReplicas(service), stopped: true, index: service.index + 1 } as const;
+  const halt = service.job === undefined ? ({ stopped: true } as const) : { job: { ...service.job, suspended: true } };
+  const record = { ...withoutIdleReplicas(service), ...halt, index: service.index + 1 };
   draft.apply({ op: "put", kind: "service", record });
-  draft.addNote(`${service.name} is stopped, because ${reason}`);
+  draft.addNote(`${service.name} is ${service.job === undefined ? "stopped" : "suspended"}, because ${reason}`);
 }
 
 /** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */

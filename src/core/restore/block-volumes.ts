@@ -45,17 +45,15 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
   for (const { stagedAtMs, stagedHistories: _histories, ...record } of state.volumeReplica.values())
     if (stagedAtMs !== undefined) changes.push({ op: "put", kind: "volumeReplica", record });
-  // A restore of a volume may have completed long ago. Repeating the restore would replace newer data.
   const restores = [...state.volumeBackup.values()].filter(({ run }) => run?.kind === "restore");
-  for (const { run: _run, ...record } of restores) changes.push({ op: "put", kind: "volumeBackup", record });
   const volumesWithRetention = [...state.volume.values()].filter(
     (volume) => Object.keys(volume.backup?.keep ?? {}).length > 0,
   );
-  for (const { id } of volumesWithRetention) {
-    const { run, ...record }: VolumeBackup = state.volumeBackup.get(id) ?? { id };
-    // Drop a pending forced backup, because it would resume the retention policy, which may be outdated.
-    const keptRun = run === undefined || run.kind === "restore" || run.isForced === true ? {} : { run };
-    changes.push({ op: "put", kind: "volumeBackup", record: { ...record, ...keptRun, isRetentionUnconfirmed: true } });
+  for (const volume of state.volume.values()) {
+    const [{ id }, hasRetention] = [volume, volumesWithRetention.includes(volume)];
+    const stored = state.volumeBackup.get(id) ?? (hasRetention ? { id } : undefined);
+    if (stored !== undefined)
+      changes.push({ op: "put", kind: "volumeBackup", record: restoredBackupRecord(stored, hasRetention) });
   }
   const nodesWithoutReport = nodes.filter(({ id }) => !reports.has(id));
   const notes = [...adoption.notes];
@@ -82,4 +80,16 @@ function hostJoinedAfterBackup(state: State, { nodeId, name, endpoint, site }: M
   const node = { ...anyNode, id: nodeId, name, edge: { site, meshKey: "" } };
   const volumes = [...state.volume.values()].filter((volume) => mayHaveDataOf(state, volume, node));
   return { ...host, site, volumeIds: volumes.map(({ id }) => id) };
+}
+
+function restoredBackupRecord({ run, ...record }: VolumeBackup, hasRetention: boolean): VolumeBackup {
+  // A restore of a volume may have completed long ago, and repeating it would replace newer data. A forced backup would
+  // resume the retention policy, which may be outdated.
+  const isDropped = run === undefined || run.kind === "restore" || (hasRetention && run.isForced === true);
+  return {
+    ...record,
+    ...(isDropped ? {} : { run }),
+    ...(record.lastBackup && { lastBackup: { ...record.lastBackup, mayBeOutdated: true } }),
+    ...(hasRetention && { isRetentionUnconfirmed: true }),
+  };
 }

@@ -1,17 +1,21 @@
 // Finds the images that were pushed after the backup was made. In the backup, such an image's name still refers to an
 // older image. This module untags the older image, so that the next deployment does not bring old code back. The
-// evidence comes from the nodes' reports. A false report can at worst block a deployment until the next push; it cannot
-// make a service run another image. Pure.
+// evidence comes from the nodes' reports. Nodes record for which stack each image was pushed, so a push for one stack
+// leaves the others alone. Pure.
 
 import { imageReferencesToKeep } from "../commands/images.ts";
 import { currentVersion } from "../commands/versions.ts";
+import { isEdgeNode } from "../facts/sites.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { isClusterImage, referenceHasName, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
-import type { StoredImage } from "../model/image.ts";
+import type { ImagePush, StoredImage } from "../model/image.ts";
 import type { Change } from "../model/records.ts";
 import type { MissingImage } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
+
+/** `outdated` are the tagged images of the backup whose names a later push has taken. */
+type Finding = { readonly missing: readonly MissingImage[]; readonly outdated: readonly StoredImage[] };
 
 export function findMissingImages(
   backup: State,
@@ -19,32 +23,65 @@ export function findMissingImages(
 ): { readonly missing: readonly MissingImage[]; readonly changes: readonly Change[] } {
   const taggedImages = [...backup.image.values()].filter(({ isTagged }) => isTagged);
   const tasks = tasksOfUnknownVersions(backup, reports);
-  const outdatedImages = new Set(
-    taggedImages.filter((image) => tasks.some((task) => wasReplacedByRegistryImage(backup, image, task))),
-  );
-  const missing: MissingImage[] = [];
-  for (const reference of referencesPushedSinceBackup(backup, reports, tasks)) {
-    const tasksUsingImage = tasks.filter(({ container }) => container.image === reference);
-    // If no task uses the image, it may belong to any stack.
-    const olderImages = taggedImages.filter(
-      (image) =>
-        referenceHasName(reference, image.name) &&
-        (tasksUsingImage.length === 0 || tasksUsingImage.some((task) => isImageAvailableTo(image, task))),
-    );
-    if (olderImages.length === 0)
-      missing.push({ kind: "image", name: splitDigest(shortReference(reference)).name, reference });
-    for (const image of olderImages) {
-      outdatedImages.add(image);
-      const { name, stack } = image;
-      missing.push({ kind: "image", name, ...(stack === undefined ? {} : { stack }), reference });
-    }
-  }
+  const findings = referencesPushedSinceBackup(backup, reports, tasks).flatMap((reference) => {
+    const pushes = reportedPushes(backup, reports, reference);
+    if (pushes.length === 0) return findingWithoutPush(taggedImages, reference, tasks);
+    return pushes.filter((push) => !isInBackup(backup, push)).map((push) => findingOfPush(taggedImages, push));
+  });
+  const outdatedImages = new Set([
+    ...taggedImages.filter((image) => tasks.some((task) => wasReplacedByRegistryImage(backup, image, task))),
+    ...findings.flatMap(({ outdated }) => outdated),
+  ]);
   const changes = [...outdatedImages].map((image): Change => ({
     op: "put",
     kind: "image",
     record: { ...image, isTagged: false },
   }));
-  return { missing, changes };
+  return { missing: findings.flatMap(({ missing }) => missing), changes };
+}
+
+/** A push lets its stack run the image. An edge node may be stolen, so it counts only if no other node knows the image. */
+function reportedPushes(backup: State, reports: NodeReports, reference: string): readonly ImagePush[] {
+  const reportedBy = (isEdge: boolean): readonly ImagePush[] =>
+    [...reports]
+      .flatMap(([id, { imagePushes = [] }]) => (isEdgeNode(backup.node.get(id)) === isEdge ? imagePushes : []))
+      .filter((push) => push.reference === reference && referenceHasName(reference, push.name));
+  const ofMainSite = reportedBy(false);
+  return ofMainSite.length > 0 ? ofMainSite : reportedBy(true);
+}
+
+function isInBackup(backup: State, { reference, stack, pushedAtMs }: ImagePush): boolean {
+  return backup.image
+    .values()
+    .some((image) => image.reference === reference && image.stack === stack && image.pushedAtMs >= pushedAtMs);
+}
+
+/** As in `addImage`, a push without a stack takes the name in all stacks. */
+function findingOfPush(taggedImages: readonly StoredImage[], push: ImagePush): Finding {
+  return {
+    missing: [missingImage(push.reference, push)],
+    outdated: taggedImages.filter(({ name, stack }) => name === push.name && (push.stack ?? stack) === stack),
+  };
+}
+
+/** Older agents record no pushes. The image may then have replaced any image of its name that its tasks could use. */
+function findingWithoutPush(
+  taggedImages: readonly StoredImage[],
+  reference: string,
+  tasks: readonly TaskAssignment[],
+): Finding {
+  const users = tasks.filter(({ container }) => container.image === reference);
+  const outdated = taggedImages.filter(
+    (image) =>
+      referenceHasName(reference, image.name) &&
+      (users.length === 0 || users.some((task) => isImageAvailableTo(image, task))),
+  );
+  const names = outdated.length > 0 ? outdated : [splitDigest(shortReference(reference))];
+  return { missing: names.map((named) => missingImage(reference, named)), outdated };
+}
+
+function missingImage(reference: string, { name, stack }: Pick<ImagePush, "name" | "stack">): MissingImage {
+  return { kind: "image", name, ...(stack === undefined ? {} : { stack }), reference };
 }
 
 /** Returns the images that nodes have but the backup lacks, and the backup's untagged images that were pushed again. */

@@ -10,12 +10,13 @@ import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";
 import { functionStackName, isServerlessFunction } from "../model/function.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { Service } from "../model/records.ts";
-import type { MissingService } from "../model/restore.ts";
+import type { MissingService, ServiceUses } from "../model/restore.ts";
 import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import { storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
 import { buildDashboardSection, buildIngressSection } from "../routes/ingress-routes.ts";
+import { buildMissingServiceSections, withNamesOnly } from "../routes/missing-service-routes.ts";
 import { buildServiceSection } from "../routes/service-routes.ts";
 import {
   majorityRoutes,
@@ -47,16 +48,31 @@ export function findMissingServices(backup: State, state: State, reports: NodeRe
       describeOutdated(input, service).map((description) => ({
         ...toMissingService(service.name, service.stack, description),
         serviceId: service.id,
+        uses: usesOf(input, service.id),
       })),
     );
   return [...absentServices(input), ...outdated].sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)));
 }
 
-function toMissingService(name: string, stack: string | undefined, description: string): MissingService {
+export function toMissingService(name: string, stack: string | undefined, description: string): MissingService {
   return { kind: "service", name, ...(stack === undefined ? {} : { stack }), description };
 }
 
-function absentServices({ state, routes, newerTasks }: ComparisonInput): readonly MissingService[] {
+function usesOf({ routes, newerTasks }: ComparisonInput, id: ServiceId): ServiceUses {
+  const section = serviceRoutesOf(routes, id);
+  const tasks = newerTasks.filter(({ serviceId }) => serviceId === id);
+  const ports = [...(section?.ports ?? []), ...tasks.flatMap(({ hostPorts }) => hostPorts)];
+  const mounts = tasks.flatMap(({ container }) => container.mounts);
+  return {
+    hosts: [...new Set(ingressRoutesOf(routes, id)?.routes.map(({ host }) => host))],
+    ports: ports.map(({ published, protocol }) => ({ published, protocol })),
+    networks: (section?.networks ?? []).map(({ network }) => network),
+    volumes: [...new Set(mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : [])))],
+  };
+}
+
+function absentServices(input: ComparisonInput): readonly MissingService[] {
+  const { state, routes, newerTasks } = input;
   // A service with a `network_mode` is not in the routes. Only its ended tasks show that it exists.
   const candidates = [
     ...routes.filter((section) => section.kind === "service"),
@@ -64,7 +80,9 @@ function absentServices({ state, routes, newerTasks }: ComparisonInput): readonl
       .filter(({ container }) => container.networkMode !== undefined)
       .map(({ serviceId, serviceName, stack }) => ({ serviceId, name: serviceName, stack })),
   ];
+  const listedIds = new Set(buildMissingServiceSections(state).map(({ serviceId }) => serviceId));
   return candidates
+    .filter(({ serviceId }) => !listedIds.has(serviceId))
     .filter(({ serviceId }) => !state.service.has(serviceId) && versionsOf(state, serviceId).length === 0)
     .filter(({ name }) => !ONE_OFF_SUFFIX.test(name))
     .map(({ serviceId, name, stack }) => {
@@ -72,7 +90,9 @@ function absentServices({ state, routes, newerTasks }: ComparisonInput): readonl
       const section = serviceRoutesOf(routes, serviceId);
       const addresses = [...urlsOf(ingressRoutesOf(routes, serviceId)), ...portsOf(section)];
       const addressSuffix = addresses.length === 0 ? "" : ` (${addresses.join(", ")})`;
-      return toMissingService(name, stack, `the ${kindOf(section, task)} ${name}${addressSuffix} is missing`);
+      const description = `the ${kindOf(section, task)} ${name}${addressSuffix} is missing`;
+      const dns = section && { dnsSection: withNamesOnly(section) };
+      return { ...toMissingService(name, stack, description), uses: usesOf(input, serviceId), ...dns };
     });
 }
 

@@ -3,17 +3,27 @@
 
 import { itemsMissingAfterRestore } from "../commands/restore.ts";
 import { findSecretByName } from "../commands/stacks/stack-secrets.ts";
+import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { canonicalJson } from "../model/canonical.ts";
+import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";
 import type { Change } from "../model/records.ts";
 import type { MissingSecret, RestoreRecord } from "../model/restore.ts";
+import type { RoutesSection } from "../model/routes.ts";
 import { secretUses } from "../model/secret.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
 import { describeUndetectableChanges, groupMissing } from "../problems/restore.ts";
 import type { Adoption } from "./adopt.ts";
 import { findMissingImages } from "./missing-images.ts";
 import { dashboardNotes, findMissingServices } from "./missing-services.ts";
-import { tasksInReports, type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
+import {
+  confinedStacksOf,
+  ingressRoutesOf,
+  majorityRoutes,
+  tasksInReports,
+  type NodeReports,
+  tasksOfUnknownVersions,
+} from "./reports.ts";
 
 /**
  * Adds the record of missing items to `adoption`, the changes that bring the nodes' workloads into the restored state.
@@ -29,15 +39,19 @@ export function recordUnadoptedItems(
   applyChanges(state, adoption.changes);
   const images = findMissingImages(backup, reports);
   const items = [
-    // Keep the items that an earlier restore found missing, because the nodes no longer report them.
-    ...itemsMissingAfterRestore(backup),
+    // These come from the adoption, or from an earlier restore, whose items the nodes no longer report.
+    ...itemsMissingAfterRestore(state),
     ...findMissingServices(backup, state, reports),
-    ...findMissingSecrets(backup, reports),
+    ...findMissingSecrets(backup, state, reports),
     ...images.missing,
   ];
   const runningIds = new Set(tasksInReports(backup, reports).map(({ assignment }) => assignment.serviceId));
+  const routes = majorityRoutes(backup, reports);
+  const dashboardHost =
+    ingressRoutesOf(routes, DASHBOARD_SERVICE_ID)?.routes[0]?.host ?? clusterOf(backup).restore?.dashboardHost;
   const restore: RestoreRecord = {
     ...source,
+    ...(dashboardHost !== undefined && { dashboardHost }),
     missing: [...new Map(items.map((item) => [canonicalJson(item), item])).values()],
     uncheckedServices: [...state.service.values()]
       .flatMap(({ id, name, oneOffSourceId }) => (runningIds.has(id) || oneOffSourceId !== undefined ? [] : name))
@@ -52,6 +66,7 @@ export function recordUnadoptedItems(
     notes: [
       ...adoption.notes,
       ...dashboardNotes(state, reports),
+      ...lostTokenNotes(state, routes),
       ...groupMissing(restore.missing).map(
         ({ title, reason, remedy }) => `the state lacks ${title}: ${reason}. ${remedy}`,
       ),
@@ -60,13 +75,22 @@ export function recordUnadoptedItems(
   };
 }
 
+function lostTokenNotes(state: State, routes: readonly RoutesSection[]): readonly string[] {
+  return confinedStacksOf(routes)
+    .filter((stack) => !hasConfinedWriter(state, stack))
+    .map(
+      (stack) =>
+        `${stack} had a confined token that the backup lacks, so davit now trusts its services like your own. Create it again: davit token create NAME --stack ${stack} --confined`,
+    );
+}
+
 /** If the backup has no record of a secret, the secret's name shows its stack: Compose names start with `STACK_`. */
-function findMissingSecrets(backup: State, reports: NodeReports): readonly MissingSecret[] {
+function findMissingSecrets(backup: State, state: State, reports: NodeReports): readonly MissingSecret[] {
   return tasksOfUnknownVersions(backup, reports).flatMap((task) =>
     secretUses(task.container)
       .filter(({ value }) => value !== undefined && !backup.secretValue.has(value))
       .map(({ secret: name }): MissingSecret => {
-        const { stack } = findSecretByName(backup, name) ?? (name.startsWith(`${task.stack}_`) ? task : {});
+        const { stack } = findSecretByName(state, name) ?? (name.startsWith(`${task.stack}_`) ? task : {});
         return { kind: "secret", name, ...(stack === undefined ? {} : { stack }) };
       }),
   );

@@ -76,3 +76,9 @@ export function serviceRoutesOf(routes: readonly RoutesSection[], id: ServiceId)
 export function ingressRoutesOf(routes: readonly RoutesSection[], id: ServiceId): IngressRoutes | undefined {
   return routes.find((section): section is IngressRoutes => section.kind === "ingress" && section.serviceId === id);
 }
+
+/** Returns the stacks that a confined token could change. The backup may lack that token. */
+export function confinedStacksOf(routes: readonly RoutesSection[]): readonly string[] {
+  const stacks = routes.flatMap((one) => (one.kind === "service" && one.isConfined === true ? (one.stack ?? []) : []));
+  return [...new Set(stacks)].sort();
+}

@@ -71,6 +71,7 @@ function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshN
   };
 }
 
-export function buildNetworkSection({ name, internal }: Network): NetworkRoutes {
-  return { kind: "network", name, internal };
+export function buildNetworkSection({ name, internal, stack, external, isKeptForOthers }: Network): NetworkRoutes {
+  const ownership = { ...(stack !== undefined && { stack }), external, ...(isKeptForOthers && { isKeptForOthers }) };
+  return { kind: "network", name, internal, ownership };
 }

@@ -5,7 +5,7 @@
 import { own } from "../confinement/container-rules.ts";
 import { findMissingGrants } from "../confinement/missing-grants.ts";
 import { StackScope } from "../confinement/stack-scope.ts";
-import { confinedPatternsOf } from "../facts/confined-stacks.ts";
+import { confinedPatternsOf, hasConfinedWriter } from "../facts/confined-stacks.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/published-port.ts";
@@ -52,6 +52,7 @@ export function buildServiceSection(
     serviceId,
     name: spec.name,
     ...(spec.stack === undefined ? {} : { stack: spec.stack }),
+    ...(hasConfinedWriter(state, spec.stack) && { isConfined: true }),
     shortName: shortNameOf(spec),
     ...(service?.address === undefined ? {} : { address: service.address }),
     balance: spec.reach?.balance ?? "random",

@@ -2,9 +2,9 @@
 
 import { hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { unfinishedMovesOf } from "../facts/staging-volumes.ts";
+import { nodesUsingVolume } from "../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { Service, Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 
@@ -28,20 +28,6 @@ export function copiesOf(inventories: Inventories, name: string): readonly DataC
 /** Whether the node has listed its volumes, and the volume `name` is not among them. */
 export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: string): boolean {
   return inventories.get(nodeId)?.has(name) === false;
-}
-
-/** Returns the nodes on which a task is running with the volume. `isIncluded` filters the tasks by service. */
-export function nodesUsingVolume(
-  state: State,
-  { name }: Volume,
-  isIncluded?: (service: Service) => boolean,
-): readonly NodeId[] {
-  return [...state.task.values()].flatMap(({ id, serviceId, nodeId, desired, volumes }) => {
-    if (nodeId === undefined || desired !== "running" || !volumes.includes(name)) return [];
-    const service = state.service.get(serviceId);
-    const isSelected = isIncluded === undefined || (service !== undefined && isIncluded(service));
-    return isSelected && state.taskStatus.get(id)?.state === "running" ? [nodeId] : [];
-  });
 }
 
 /**

@@ -42,8 +42,11 @@ function pendingRole(
   const isBusy = volumeBlockReason(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
   if (isBusy || isMountedByGlobalService(state, volume)) return undefined;
   const { history } = copyOnNode;
-  if (nodeIds.includes(nodeId))
-    return history === undefined || isNewGeneration(history, lineage) ? { role: "primary", lineage } : undefined;
+  if (nodeIds.includes(nodeId)) {
+    if (history === undefined) return { role: "primary", lineage };
+    // The volume may have been deleted and created again since the node listed it. The new one must get no history.
+    return isNewGeneration(history, lineage) ? { role: "primary", lineage, hadHistory: true } : undefined;
+  }
   if (!staleNodeIds.includes(nodeId)) return undefined;
   const [primaryNodeId] = nodeIds;
   const replica = volumeReplicaOf(state, volume.id);

@@ -34,9 +34,6 @@ export function reconcileInventories(
   { nowMs, newId }: Pick<CommandContext, "nowMs" | "newId">,
 ): CommandOutcome<void> {
   const changeSet = new ChangeSet();
-  // `nodesUnreportedSinceRestore` is set only after a restore. `deadInBackupNodeIds` are the nodes that the backup
-  // lists as dead. Those nodes may have returned since, so davit waits for their inventories too. `unreportedHosts`
-  // have not reported their volumes since the restore.
   const {
     nodesUnreportedSinceRestore,
     deadInBackupNodeIds = [],
@@ -50,27 +47,29 @@ export function reconcileInventories(
   const nodes = [...state.node.values()];
   const nodesWithoutInventory = nodes.filter(({ id }) => !inventories.has(id));
   const isAfterRestore = nodesUnreportedSinceRestore !== undefined;
-  // An edge node blocks only the volumes that it may have, which `reconcileVolumePin` decides.
-  const stillAwaited = nodesWithoutInventory.filter(
-    ({ id, edge, confirmedDeadAtMs }) =>
-      edge === undefined && (confirmedDeadAtMs === undefined || deadInBackupNodeIds.includes(id)),
-  );
+  const stillAwaited = nodesWithoutInventory.filter((node) => blocksAllVolumes(node, deadInBackupNodeIds));
   const nodesWithInventory = nodes.filter(({ id }) => inventories.has(id));
+  const silentHosts = unreportedHosts.filter((host) => !nodesWithInventory.some((node) => isSameHost(node, host)));
   if (isAfterRestore && stillAwaited.length > 0) {
     const earlyContext = { state, inventories, changeSet, nowMs, newId, unreportedHosts: [] };
     recordEarlyAnswers(earlyContext, nodesWithInventory);
     recordNewerBackups(earlyContext, nodesWithInventory);
-    putCluster({ ...clusterOf(state), nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort() });
+    // A join waits until its host has left `unreportedHosts`, and must not wait for the other nodes too.
+    putCluster({
+      ...clusterOf(state),
+      unreportedHosts: silentHosts,
+      nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort(),
+    });
     return changeSet.finish(undefined);
   }
   const stillUnreported: readonly UnreportedHost[] = [
-    ...unreportedHosts.filter((host) => !nodesWithInventory.some((node) => isSameHost(node, host))),
+    ...silentHosts,
     ...(isAfterRestore ? nodesWithoutInventory.map(unreportedHostOf) : []),
   ];
   const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
   putCluster({
     ...cluster,
-    ...(isAfterRestore && cluster.restore && { restore: withStackChanges(state, inventories, cluster.restore) }),
+    ...(isAfterRestore && withStackChanges(state, inventories, cluster.restore)),
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
@@ -85,6 +84,14 @@ export function reconcileInventories(
   recordReplacedVolumes(context);
   removeLostReplacedVolumes(context);
   return changeSet.finish(undefined);
+}
+
+/**
+ * A node that the backup lists as dead may have returned since. An edge node blocks only the volumes that it may have,
+ * which `reconcileVolumePin` decides.
+ */
+function blocksAllVolumes({ id, edge, confirmedDeadAtMs }: Node, deadInBackupNodeIds: readonly string[]): boolean {
+  return edge === undefined && (confirmedDeadAtMs === undefined || deadInBackupNodeIds.includes(id));
 }
 
 /** `newlyReportedNodes` have listed their volumes for the first time since a restore, or since they were taken over. */
@@ -106,7 +113,10 @@ function reconcilePins(
 
 function isSameHost({ name, address, edge }: Node, host: UnreportedHost): boolean {
   // Several sites can use the same private address.
-  return name === host.name || (address.host === host.host && edge?.site === host.site);
+  return (
+    name === host.name ||
+    (address.host === host.host && address.port === (host.port ?? address.port) && edge?.site === host.site)
+  );
 }
 
 /**
@@ -129,7 +139,13 @@ export function lostReplicaVolumes(
  * node's disk goes back to an earlier state, as after the restore of a virtual machine's snapshot.
  */
 export function earlierReplicaTimeMs(state: State, replica: VolumeReplica, inventory: Inventory): number | undefined {
-  const { volumeIds, snapshotAtMs = 0, syncEndedAtMs } = replica;
+  const reportedMs = reportedReplicaTimeMs(state, replica, inventory) ?? Infinity;
+  return reportedMs < (replica.snapshotAtMs ?? 0) ? reportedMs : undefined;
+}
+
+/** Returns the time of the replica's oldest volume, according to its node. */
+function reportedReplicaTimeMs(state: State, replica: VolumeReplica, inventory: Inventory): number | undefined {
+  const { volumeIds, syncEndedAtMs } = replica;
   // A sync from an old agent does not update the histories.
   const primaryNodeId = primaryNodeOf(state, replica);
   if (primaryNodeId !== undefined && state.node.has(primaryNodeId) && !hasVolumeOperations(state, primaryNodeId))
@@ -139,8 +155,7 @@ export function earlierReplicaTimeMs(state: State, replica: VolumeReplica, inven
     // After a move to the replica's node, the source's data is the replica. It is current however long it was unused.
     return role === "replica" || syncEndedAtMs !== undefined ? (usedAtMs ?? []) : [];
   });
-  const oldestMs = Math.min(...timesMs);
-  return oldestMs < snapshotAtMs ? oldestMs : undefined;
+  return timesMs.length === 0 ? undefined : Math.min(...timesMs);
 }
 
 /**
@@ -159,11 +174,16 @@ function reconcileReplica({ state, inventories, changeSet }: PinReconcileContext
     changeSet.addEvent({ type: "volume.copy_failed", subject, message: `${message}: ${record.lastError}` });
   };
   if (name !== undefined) {
-    const lastError = `${nodeName(state, nodeId)} no longer has ${name}: it was deleted outside davit`;
+    const lastError = `${nodeName(state, nodeId)} no longer has ${name}`;
     report({ id, volumeIds, nodeId, lastError }, "the second copy is gone");
   } else if (earlierMs !== undefined) {
     const { syncEndedAtMs: _syncEndedAtMs, ...rest } = replica;
     const lastError = `the disk of ${nodeName(state, nodeId)} has gone back to an earlier state`;
     report({ ...rest, snapshotAtMs: earlierMs, lastError }, "the second copy is older than davit had recorded");
+  } else if (volumeIds.some((volumeId) => state.volumePin.get(volumeId)?.conflict !== undefined)) {
+    // The record may be from the coordinator's backup, and the user chooses a copy by its age.
+    const reportedMs = reportedReplicaTimeMs(state, replica, inventories.get(nodeId)) ?? 0;
+    if (reportedMs > snapshotAtMs)
+      changeSet.addChange({ op: "put", kind: "volumeReplica", record: { ...replica, snapshotAtMs: reportedMs } });
   }
 }

@@ -10,8 +10,13 @@ import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedByGlobalService, mayHaveDataOf } from "../commands/volumes/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { hadGenerationOn, hostsJoinedAfterBackup, unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
-import { isMountedByTyingService, tiedNodesOf, tiesVolumes } from "../facts/tied-nodes.ts";
+import {
+  awaitedHostNames,
+  hadGenerationOn,
+  removedHostNames,
+  unknownHostsThatMayHaveData,
+} from "../facts/blocked-volumes.ts";
+import { isMountedByTyingService, tiedNodesOf, tiesVolumes, nodesUsingVolume } from "../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -28,7 +33,8 @@ import {
   findSuccessor,
   reportedLineages,
 } from "./choose-copy.ts";
-import { copiesOf, type DataCopy, type Inventories, isMissingOnNode, nodesUsingVolume } from "./inventory.ts";
+import { copiesOf, type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
+import { withOtherData } from "./other-data.ts";
 
 export type PinReconcileContext = {
   readonly state: State;
@@ -78,6 +84,11 @@ export function reconcileVolumePin(
         : { kind: "unchanged" };
     const checked = withChosenDataConfirmed(applyChoice(context, volume, pin, copies, choice), copies);
     next = withReportedData(withReportedCopies(context, volume, checked, copies), copies);
+    next = withLateCopiesGivenUp(
+      pin,
+      next,
+      copies.filter(({ nodeId }) => joinedNodes.some(({ id }) => id === nodeId)),
+    );
     // The first generation only gives a name to the data that the volume already has.
     if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined)
       for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, {
@@ -88,11 +99,23 @@ export function reconcileVolumePin(
   }
   // The pin has several nodes if tasks ran on each of them at a restore. The user chooses a copy by these times.
   else if (pin.conflict?.kind === "diverged") next = withLastUsedTimes(state, pin, copies);
-  next = withOutsidePaths(next, copies);
+  next = withOtherData(context, volume, withOutsidePaths(next, copies));
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
   else if (pin.conflict === undefined && !mayPinBeWrong && !isGlobal)
     stopTasksOnNodes(state, changeSet, volume, (id) => pin.staleNodeIds?.includes(id) === true, context.nowMs);
+}
+
+/**
+ * A node that first answers long after a restore can bring data that was in use until the node failed. If a user has
+ * chosen other data meanwhile, `davit status` must name the writes that this has left behind.
+ */
+function withLateCopiesGivenUp(before: VolumePin, pin: VolumePin, lateCopies: readonly DataCopy[]): VolumePin {
+  const newStaleNodeIds = new Set(pin.staleNodeIds).difference(new Set(before.staleNodeIds));
+  const added = lateCopies
+    .filter(({ nodeId, history }) => history?.role === "primary" && newStaleNodeIds.has(nodeId))
+    .map(({ nodeId }) => ({ nodeId }));
+  return pin.conflict === undefined ? { ...pin, givenUpOn: [...(pin.givenUpOn ?? []), ...added] } : pin;
 }
 
 /**
@@ -232,7 +255,7 @@ function isTieCertain(
   const tiedNodeIds = tiedNodesOf(pin);
   const runningNodeIds = nodesUsingVolume(state, volume, tiesVolumes);
   if (runningNodeIds.length > 0) return runningNodeIds.every((id) => tiedNodeIds.includes(id));
-  if (pin.conflict !== undefined || hostsJoinedAfterBackup(unreportedHosts, volume.id).length > 0) return false;
+  if (pin.conflict !== undefined || awaitedHostNames(unreportedHosts, volume.id).length > 0) return false;
   if (isMountedByTyingService(state, volume) && awaitedNodesOf(context, volume).length > 0) return false;
   // A service may have been tied after the backup was made.
   if (tiedNodeIds.length === 0) return copies.length === 0 || state.node.size === 1;
@@ -258,7 +281,7 @@ function rebuildPin(
   isAfterRestore: boolean,
 ): VolumePin {
   const { state, inventories } = context;
-  const unknownNodes = hostsJoinedAfterBackup(context.unreportedHosts, volume.id);
+  const unknownNodes = awaitedHostNames(context.unreportedHosts, volume.id);
   const clusterId = clusterOf(state).id;
   const copies = allCopies.filter(
     ({ nodeId, history, labels }) =>
@@ -266,7 +289,10 @@ function rebuildPin(
   );
   const mountingNodeIds = nodesUsingVolume(state, volume).filter((nodeId) => inventories.has(nodeId));
   const newest = findNewestCopy(pin, copies, mountingNodeIds);
-  const awaitsUnknownNode = unknownNodes.length > 0 && mountingNodeIds.length === 0 && newest.kind !== "diverged";
+  // A running task did not end the wait for a node, so it does not after that node's removal either.
+  const isSettledByTask =
+    mountingNodeIds.length > 0 && removedHostNames(context.unreportedHosts, volume.id).length === 0;
+  const awaitsUnknownNode = unknownNodes.length > 0 && !isSettledByTask && newest.kind !== "diverged";
   const awaited = awaitedNodesOf(context, volume);
   const awaitedNodes = awaited.map(({ name }) => name);
   if (awaited.length > 0) {
@@ -343,7 +369,7 @@ function relocateReplica(
 ): void {
   const record = volumeReplicaOf(state, volume.id);
   if (record === undefined) return;
-  const { id, volumeIds } = record;
+  const { id, volumeIds, sourceReplacedAtMs } = record;
   const dataId = copies.find(({ nodeId }) => nodeId === primaryNodeId)?.history?.dataId;
   const replicas = copies.filter(
     ({ history }) => history?.role === "replica" && (dataId === undefined || history.dataId === dataId),
@@ -352,10 +378,12 @@ function relocateReplica(
   const atMs = replica?.history?.usedAtMs;
   if (replica !== undefined && atMs !== undefined) {
     const { nodeId } = replica;
+    // If the node with the current data does not answer, only this time shows that the replica has replaced data.
+    const replaced = sourceReplacedAtMs !== undefined && { sourceReplacedAtMs };
     changeSet.addChange({
       op: "put",
       kind: "volumeReplica",
-      record: { id, volumeIds, nodeId, snapshotAtMs: atMs, syncsEmptyVolumes: true },
+      record: { id, volumeIds, nodeId, snapshotAtMs: atMs, syncsEmptyVolumes: true, ...replaced },
     });
     return;
   }

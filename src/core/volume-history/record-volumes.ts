@@ -127,7 +127,7 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
       const id = newId<"volume">();
       recordReplacedData(changeSet, original, { id, name, nodeId, atMs: nowMs, isKeptCopy: isKeptAfterDataLoss });
       if (!isKeptAfterDataLoss) continue;
-      const message = `most of the data of volume ${original.name} was deleted or rewritten, or its disk went back to an earlier state, so its earlier second copy stays as volume ${name} on ${nodeName(state, nodeId)}`;
+      const message = `most of the data of volume ${original.name} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so its earlier second copy stays as volume ${name} on ${nodeName(state, nodeId)}`;
       changeSet.addEvent({ type: "volume.copy_kept", subject: { kind: "volume", id, name }, message });
     }
   }

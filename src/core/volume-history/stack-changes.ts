@@ -1,18 +1,33 @@
 // Finds the changes to stacks that a restored coordinator lacks, and that only the volumes on the nodes show: a service
 // has changed to another volume, or a volume has got a second copy. Pure.
 
+import { tracksDataHistory } from "../facts/blocked-volumes.ts";
+import { nodesUsingVolume } from "../facts/tied-nodes.ts";
 import { mountsVolume } from "../commands/volumes/volume-users.ts";
-import type { Volume } from "../model/records.ts";
+import type { Cluster, Volume } from "../model/records.ts";
 import type { MissingService, RestoreRecord } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
-import { copiesOf, type Inventories, nodesUsingVolume } from "./inventory.ts";
+import { copiesOf, type Inventories } from "./inventory.ts";
 
 type UnknownVolume = { readonly name: string; readonly stack: string; readonly usedAtMs: number };
 
-/** Adds an entry for each such change. A deployment of the stack clears it. */
-export function withStackChanges(state: State, inventories: Inventories, restore: RestoreRecord): RestoreRecord {
-  const entries = [...findChangedMounts(state, inventories, restore), ...findUnknownSecondCopies(state, inventories)];
-  return { ...restore, missing: [...restore.missing, ...entries] };
+/**
+ * Adds an entry for each such change. A deployment of the stack clears it. If the user has dismissed the warnings before
+ * the last node answered, only a volume that a service has certainly left brings them back.
+ */
+export function withStackChanges(
+  state: State,
+  inventories: Inventories,
+  restore: RestoreRecord | undefined,
+): Pick<Cluster, "restore"> {
+  const known = findFormerMounts(state, inventories, restore);
+  if (restore === undefined)
+    return known.length === 0 ? {} : { restore: { missing: known, uncheckedServices: [], uncheckedNodes: [] } };
+  const suspected = findChangedMounts(state, inventories, restore).filter(
+    ({ name }) => !known.some((entry) => entry.name === name),
+  );
+  const entries = [...known, ...suspected, ...findUnknownSecondCopies(state, inventories)];
+  return { restore: { ...restore, missing: [...restore.missing, ...entries] } };
 }
 
 function findUnknownSecondCopies(state: State, inventories: Inventories): readonly MissingService[] {
@@ -29,6 +44,37 @@ function findUnknownSecondCopies(state: State, inventories: Inventories): readon
       ? []
       : [{ kind: "service", name: service.name, stack, serviceId: service.id, description }];
   });
+}
+
+/**
+ * Puts the volumes on hold that a service has left: its last task did not have them, and had one that the restored
+ * version does not mount.
+ */
+function findFormerMounts(state: State, inventories: Inventories, restore?: RestoreRecord): readonly MissingService[] {
+  const starts = [...inventories.values()]
+    .flatMap((inventory) => [...(inventory?.values() ?? [])])
+    .flatMap(({ history }) => history?.lastStarts?.map((start) => ({ ...start, volume: history.volume })) ?? [])
+    .sort((a, b) => b.atMs - a.atMs);
+  const startsByService = Map.groupBy(starts, ({ service }) => service);
+  return [...state.service.values()].flatMap((service): readonly MissingService[] => {
+    const { id: serviceId, name, stack } = service;
+    const own = startsByService.get(name);
+    if (own === undefined || restore?.uncheckedServices.includes(name) === false) return [];
+    const lastNames = own.flatMap(({ atMs, volume }) => (atMs === own[0]?.atMs ? volume : []));
+    const mounted = [...state.volume.values()].filter((volume) => mountsVolume(state, service, volume));
+    const successor = lastNames.find((last) => !mounted.some((volume) => isSameMount(volume, last)));
+    const heldVolumes = mounted
+      .filter((volume) => tracksDataHistory(volume) && !lastNames.some((last) => isSameMount(volume, last)))
+      .map((volume) => volume.name);
+    if (successor === undefined || heldVolumes.length === 0) return [];
+    const description = `${name} last ran with ${successor}, but its restored version mounts ${heldVolumes.join(", ")}`;
+    return [{ kind: "service", name, ...(stack !== undefined && { stack }), serviceId, description, heldVolumes }];
+  });
+}
+
+/** The volumes of all replicas, such as `shop_data.1` and `shop_data.2`, come from one mount. */
+function isSameMount(volume: Volume, name: string): boolean {
+  return (volume.originalName ?? volume.name) === name || volume.replica?.templateName === name.replace(/\.\d+$/, "");
 }
 
 /**

@@ -3,7 +3,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { formatBytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import { textOfFile } from "../../compose/tree/disk.ts";
 import type { DeployView } from "../../contract/stacks.ts";
 import { MAX_UPLOAD_BYTES, type ComposeUpload } from "../protocol.ts";

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes, shortImage } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
+import { shortImage } from "../../cli/render/units.ts";
 import type { ImageCheckView, ImageView } from "../../contract/images.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";

@@ -1,7 +1,7 @@
 // Renders nodes as cards, as a list, and as a page for one node with its graphs and tasks.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";

@@ -1,7 +1,7 @@
 // Renders the start page: problems, rollouts, and a card for each node and service.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { IngressRouteView } from "../../contract/ingress.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { type Cluster, problemsOf } from "../model/cluster.ts";

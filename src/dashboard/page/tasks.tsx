@@ -2,7 +2,7 @@
 // shell.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";

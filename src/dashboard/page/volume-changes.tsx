@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";

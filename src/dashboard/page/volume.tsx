@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { formatBytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { EventView } from "../../contract/system.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { backupStatus, progressOf, lastOperationResult } from "../model/backups.ts";

@@ -98,6 +98,7 @@ async function findVolumes(input: InstallInput): Promise<Omit<HostData, "formerI
   const clusterIdByVolume = await listVolumes(shell);
   return {
     volumeExistsByName: new Map((removedNodes?.volumes ?? []).map((name) => [name, clusterIdByVolume.has(name)])),
+    plainVolumeNames: [...clusterIdByVolume].flatMap(([name, id]) => (id === "" ? name : [])),
     hasVolumesOfOtherCluster: [...clusterIdByVolume.values()].some(
       (id) => id !== clusterId && (id !== "" || takesOver),
     ),

@@ -1,11 +1,13 @@
 // Lists, measures and deletes Docker volumes on a host with the Docker CLI. Used to find existing data when a host
 // joins the cluster, and to delete the data of a removed volume.
 
+import type { FilesSince } from "../../core/facts/waiting-deletions.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { scriptArgv } from "../script.ts";
 import countOldFilesScript from "../scripts/count-old-files.sh" with { type: "text" };
+import filesSinceScript from "../scripts/files-since.sh" with { type: "text" };
 import unchangedScript from "../scripts/unchanged-volumes.sh" with { type: "text" };
 import sizesScript from "../scripts/volume-sizes.sh" with { type: "text" };
 
@@ -59,11 +61,21 @@ export async function continuedOldCopies(
 ): Promise<readonly string[]> {
   const unchanged = await readTable(hosts.old, scriptArgv("davit-unchanged", unchangedScript, ...names));
   if (unchanged.length === 0) return [];
+  // A container that davit does not manage may write to the copy between this check and the deletion.
+  const listMounts = [
+    "docker",
+    "ps",
+    "--all",
+    "--no-trunc",
+    "--format",
+    '{{if not (.Label "davit.task")}}{{.Mounts}}{{end}}',
+  ];
+  const mounted = (await readTable(hosts.old, listMounts)).flatMap((words) => words.join(" ").split(","));
   const namesAndTimes = unchanged.flatMap(([name = "", , time = ""]) => [name, time]);
   const counts = await readTable(hosts.current, scriptArgv("davit-old-files", countOldFilesScript, ...namesAndTimes));
   return unchanged.flatMap(([name = "", files]) => {
     const remainingFiles = counts.find(([other]) => other === name)?.[1];
-    return Number(remainingFiles) >= Number(files) / 2 ? [name] : [];
+    return !mounted.includes(name) && Number(remainingFiles) >= Number(files) / 2 ? [name] : [];
   });
 }
 
@@ -76,6 +88,19 @@ async function readTable(shell: HostCommands, argv: readonly string[]): Promise<
     .map((line) => line.split(" "));
 }
 
+/** Enough for millions of files. No user waits for the result. */
+const FILES_SINCE_TIMEOUT_MS = 600_000;
+
+/** Rejects with `unavailable` unless all files were checked. */
+export async function filesSince(shell: HostCommands, volume: string, sinceMs: number): Promise<FilesSince> {
+  const argv = scriptArgv("davit-files-since", filesSinceScript, volume, String(sinceMs / 1_000));
+  const { stdout, stderr } = await shell.exec(argv, { root: true, timeoutMs: FILES_SINCE_TIMEOUT_MS });
+  const [, files, olderFiles, changed] = /^(\d+) (\d+) (\d+)\n$/.exec(stdout) ?? [];
+  if (changed === undefined)
+    throw new DavitError("unavailable", `cannot check the files of ${volume} on ${shell.target}: ${lastLine(stderr)}`);
+  return { files: Number(files), olderFiles: Number(olderFiles), isChanged: changed !== "0" };
+}
+
 export type DeletionRequest = {
   readonly volume: string;
   readonly clusterId: string;
@@ -86,8 +111,8 @@ export type DeletionRequest = {
 };
 
 /**
- * Deletes a volume and its data. Returns false if there is nothing to delete. Rejects with `in_use` if a container uses
- * it, or with `unavailable`.
+ * Deletes a volume and its data. Returns false if there is nothing to delete. Rejects with `conflict` if a container
+ * that davit does not manage uses it, with `in_use` if only those of tasks do, or with `unavailable`.
  */
 export async function deleteVolume(shell: HostCommands, request: DeletionRequest): Promise<boolean> {
   const { volume, clusterId, wasUsed } = request;
@@ -95,10 +120,12 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
   const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
   if (exitCode === 0) return true;
-  const filter = ["--filter", `volume=${volume}`, "--format", "{{.Names}}"];
+  const filter = ["--filter", `volume=${volume}`, "--format", '{{.Names}} {{.Label "davit.task"}}'];
   const containers = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
-  const names = containers.stdout.split("\n").filter((name) => name !== "");
+  const rows = containers.stdout.split("\n").flatMap((line) => (line === "" ? [] : [line.split(" ")]));
+  const names = rows.map(([name = ""]) => name);
+  const code = rows.some(([, task = ""]) => task === "") ? "conflict" : "in_use";
   if (names.length > 0)
-    throw new DavitError("in_use", `container ${names.join(", ")} uses it`, { hint: "remove that container" });
+    throw new DavitError(code, `container ${names.join(", ")} uses it`, { hint: "remove that container" });
   throw new DavitError("unavailable", lastLine(stderr));
 }

@@ -173,3 +173,13 @@ test("with encryption off, tunnel traffic between containers is not marked as ha
   expect(chain(view, "mark_entries")?.[0]).toMatch(/^iifname "davit-vx" ct state new/);
   expect(chain(off, "mark_entries")?.[0]).toMatch(/^iifname "davit-vx" ip saddr != 10.210.0.0\/16 ct state new/);
 });
+
+test("a service on many networks gets one rule for each, because the kernel limits the length of a rule", () => {
+  const names = Array.from({ length: 990 }, (_, at) => `n${at}`);
+  const view = viewOf([{ ...web, networks: inNetworks(...names) }]);
+  expect(chain(view, "service.shop_web.s1")?.[0]).toBe('iifname "davit0" jump clients.shop_web.s1');
+  expect(chain(view, "clients.shop_web.s1")).toEqual([
+    ...names.map((name) => `ip saddr @network.${name} return`),
+    "accept",
+  ]);
+});

@@ -54,11 +54,13 @@ export class FakeProxy implements ProxySocket {
   reloads = 0;
   /** Keeps the old worker running, as HAProxy does if the new one cannot start. */
   ignoresReloads = false;
+  /** Resets the first connection after a reload, as the master does while it starts itself again. */
+  resetsAfterReload = false;
   readonly commands: string[] = [];
   /** Returns the error message for a config that the proxy rejects, or undefined to accept it. */
   refuses: (config: string) => string | undefined = () => undefined;
   /** Returns the error message for a command that the proxy rejects, or undefined to run it. */
-  refusesCommand: (command: string) => string | undefined = () => undefined;
+  refusesCommand: (command: string, isOldWorker: boolean) => string | undefined = () => undefined;
   /** Called after each command. */
   onCommand: () => void = () => undefined;
   /** If set, systemd fails to start the proxy with this message. */
@@ -129,11 +131,15 @@ export class FakeProxy implements ProxySocket {
       const cause = Object.assign(new Error("connection refused"), { code: "ECONNREFUSED" });
       throw new DavitError("unavailable", "ask the ingress proxy: connection refused", { cause });
     }
+    if (this.resetsAfterReload && this.reloads > 0) {
+      this.resetsAfterReload = false;
+      throw new DavitError("unavailable", "cannot query the ingress proxy: read ECONNRESET");
+    }
     if (pid === "master") return this.#showWorkers();
     const worker = this.workers.get(pid);
     if (worker === undefined) return "Can't find the target PID\n";
     if (!command.startsWith("show")) this.commands.push(command.split("\n")[0] ?? "");
-    const refusal = this.refusesCommand(command);
+    const refusal = this.refusesCommand(command, worker !== this.current);
     const answer = refusal ?? this.#answer(worker, command);
     this.onCommand();
     return answer;

@@ -208,6 +208,17 @@ describe("ingress changes that need a reload", () => {
     expect(part.reportedProblem).toBeUndefined();
   });
 
+  test("a connection that the proxy resets while it reloads is no failure", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    proxy.resetsAfterReload = true;
+    const applied = part.apply(view({ web: { routes: [route("a.test", { sticky: true })], endpoints } }));
+    await clock.advance(1_000);
+    await applied;
+    expect([proxy.resetsAfterReload, part.reportedProblem]).toEqual([false, undefined]);
+  });
+
   test("a failed reload stays reported while the next one waits for its turn", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
@@ -250,6 +261,26 @@ describe("ingress changes that need a reload", () => {
     await part.apply(view({ web: { routes: sticky, endpoints: [endpoint("10.210.1.3")] } }));
     for (const worker of proxy.workers.values())
       expect(proxy.serversOf("a.test/", worker)).toEqual(["10.210.1.3:8080"]);
+  });
+
+  test("routes are applied although an old proxy worker has stopped its backends, but not if the current one has", async () => {
+    const part = newController();
+    const at = (address: string, sticky = true) =>
+      view({ web: { routes: [route("a.test", sticky ? { sticky } : {})], endpoints: [endpoint(address)] } });
+    await part.apply(at("10.210.1.2", false));
+    proxy.hasOpenSessions = true;
+    proxy.refusesCommand = (command, isOldWorker) =>
+      isOldWorker && command.startsWith("set server") ? "Proxy is disabled.\n\n" : undefined;
+    await part.apply(at("10.210.1.2"));
+    await part.apply(at("10.210.1.3"));
+    expect(proxy.workers.size).toBe(2);
+    expect(part.reportedProblem).toBeUndefined();
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
+    const denying = [route("a.test", { deny: ["0.0.0.0/0"] })];
+    await newController().apply(view({ web: { routes: denying, endpoints: [endpoint("10.210.1.3")] } }));
+    expect(proxy.reloads).toBe(2);
+    proxy.refusesCommand = (command) => (command.startsWith("set server") ? "Proxy is disabled.\n\n" : undefined);
+    await expect(part.apply(at("10.210.1.4"))).rejects.toThrow("Proxy is disabled");
   });
 
   test("when a route has more endpoints than its backend has server slots, the proxy reloads with a larger backend", async () => {

@@ -42,8 +42,8 @@ const inShop = zone.identifyClient("10.210.2.20");
 const inBlog = zone.identifyClient("10.210.1.30");
 const inGate = zone.identifyClient("10.210.3.40");
 
-function addresses(asker: DnsClient, name: string): readonly string[] | string {
-  const answer = zone.answer(asker, name, "A");
+function addresses(asker: DnsClient, name: string, asked = zone): readonly string[] | string {
+  const answer = asked.answer(asker, name, "A");
   return answer.kind === "found"
     ? answer.records.map((record) => (record.type === "A" ? record.address : "?"))
     : answer.kind;
@@ -62,6 +62,57 @@ describe("name lookups", () => {
     for (const name of ["shop_web", "web.shop"])
       expect(answerTo(name)).toMatchObject({ records: [{ address: "10.210.224.1" }] });
     expect(answerTo("cache")).toMatchObject({ records: [{ address: "10.210.224.9" }] });
+  });
+
+  test.each([
+    ["an alias", "other", "x", ["shop_web", "web.shop"]],
+    ["the name of a service", "other", "shop_web", []],
+  ])(
+    "a task that queries a service's full name does not get a third stack that has it as %s",
+    (_, stack, name, aliases) => {
+      const networks = [{ network: "proxy", aliases }];
+      const other = serviceRoutes(stack, name, { address: "10.210.224.9", networks, endpoints: [endpoint(1, 90)] });
+      const services = [other, shopWeb, gate];
+      const mixed = new Zone({ mesh: meshOf(3), services, node: { nodeId: "n1" } as never }, (items) => items);
+      const answerTo = (from: string, query: string): unknown => mixed.answer(mixed.identifyClient(from), query, "A");
+      for (const query of ["shop_web", "web.shop"])
+        expect(answerTo("10.210.3.40", query)).toMatchObject({ records: [{ address: "10.210.224.1" }] });
+      expect(answerTo("10.210.1.90", "shop_web")).toMatchObject({ records: [{ address: "10.210.224.9" }] });
+    },
+  );
+
+  test.each([
+    ["the service tasks of the stack bank", "other", "x", "10.210.224.8"],
+    ["that service even if a third stack has a service bank", "other", "bank", "10.210.224.8"],
+    ["the tasks of a service bank in the client's stack", "gate", "bank", "10.210.1.90"],
+    ["the tasks of a service bank in the stack bank", "bank", "bank", "10.210.1.90"],
+  ])("tasks.bank resolves to %s", (_, stack, name, address) => {
+    const { networks } = gate;
+    const services = [
+      serviceRoutes("bank", "tasks", { address: "10.210.224.8", networks }),
+      serviceRoutes(stack, name, { networks, endpoints: [endpoint(1, 90)] }),
+      gate,
+    ];
+    const mixed = new Zone({ mesh: meshOf(3), services, node: { nodeId: "n1" } as never }, (items) => items);
+    expect(mixed.answer(mixed.identifyClient("10.210.3.40"), "tasks.bank", "A")).toMatchObject({
+      records: [{ address }],
+    });
+  });
+
+  test.each([
+    ["an alias", "tasks.web", ["10.210.1.30"], "x"],
+    ["the name of a service", "tasks.web", ["10.210.1.30"], "web"],
+    ["the name of a service", "web", ["10.210.224.2"], "web"],
+    ["a service tasks in the stack web", "tasks.web", ["10.210.1.30"], "tasks"],
+    ["the full name of a service on another network", "tasks.shop_db", "nxdomain", "shop_db"],
+    ["a name that nobody else has", "tasks.api", ["10.210.1.90"], "api"],
+  ])("when a confined stack claims it with %s, %s resolves to %j for other stacks", (_, query, expected, name) => {
+    const networks = [{ network: "proxy", aliases: name === "x" ? ["web"] : [] }];
+    const confined = serviceRoutes("web", name, { isConfined: true, networks, endpoints: [endpoint(1, 90)] });
+    const services = [confined, blogWeb, shopDb, gate];
+    const mixed = new Zone({ mesh: meshOf(3), services, node: { nodeId: "n1" } as never }, (items) => items);
+    expect(addresses(inGate, query, mixed)).toEqual(expected);
+    expect(addresses(mixed.identifyClient("10.210.1.90"), query, mixed)).toEqual(["10.210.1.90"]);
   });
 
   test("a short name that exists in two stacks resolves to the service in the client's own stack", () => {

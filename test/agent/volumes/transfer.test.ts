@@ -3,7 +3,8 @@
 
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { afterAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import { createVolumeClient, type VolumeClientInput } from "../../../src/coordinator/volumes/volume-client.ts";
 import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -343,12 +344,32 @@ describe("an import", () => {
       kind: "no_space",
       hint: expect.stringContaining("--delete-previous"),
     });
-    to.users = [CONTAINER];
+    to.users = [{ ...CONTAINER, labels: { "davit.task": "t" } }];
     await expect(receive(true)).rejects.toThrow("container db uses it");
     expect(to.sh(`ls volumes; ls ${DATA}`)).toBe("data\nold");
     to.users = [];
     expect(await receive(true)).toEqual({ replacedFiles: 1, isPreviousDataDeleted: true });
     expect(to.sh(`ls ${DATA}; ls ${INCOMING}`)).toBe("new");
+  });
+
+  test("a volume import does not delete the previous data if a task has had it during the upload", async () => {
+    mountDisk(to, "size=60m");
+    to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
+    let nowMs = 1;
+    const ports = { volumes: to.volumes, disk: createVolumeDisk(), clock: { nowMs: () => nowMs++ }, newId: () => "id" };
+    const store = new VolumeStore({ ...ports, clusterId: "c" });
+    await store.assignRole({ volume: "data", assignment: { role: "primary" } });
+    const archive = readFileSync(`${to.root}/new.tar`);
+    async function* upload(): AsyncGenerator<Uint8Array> {
+      yield archive.subarray(0, 512);
+      await vi.waitFor(() => to.sh(`ls ${INCOMING}`), { timeout: 30_000 });
+      await store.releaseTask([{ name: "data" } as VolumeAssignment]);
+      yield* chunksOf(archive.subarray(512));
+    }
+    await expect(volumes.importArchive(to.node, VOLUME, upload(), { neededBytes: 13e6 })).rejects.toMatchObject({
+      kind: "data_changed",
+    });
+    expect(to.sh(`ls volumes; ls ${DATA}`)).toBe("data\nold");
   });
 
   test("when a volume import fails after deleting the previous data, the error says that this data was deleted", async () => {
@@ -418,4 +439,29 @@ test("a node lists the backups that it has recorded next to a volume's data, new
   expect(await volumes.recordedSnapshots(from.node, VOLUME)).toEqual([]);
   for (const snapshot of ["first", "last"]) await recordSnapshotId(`${from.root}/${DATA}`, snapshot);
   expect(await volumes.recordedSnapshots(from.node, VOLUME)).toEqual(["last", "first"]);
+});
+
+test("an import is refused at once if a container that davit does not manage uses the volume", async () => {
+  to.users = [CONTAINER];
+  const archive = chunksOf(new Uint8Array(1_024));
+  await expect(volumes.importArchive(to.node, VOLUME, archive)).rejects.toThrow("davit does not manage that container");
+});
+
+test("an archive that tar cannot unpack does not count as an outage", async () => {
+  to.sh("touch a; tar -cf bad.tar a; rm a; mkdir a; touch a/b; tar -rf bad.tar a/b; rm -r a");
+  const archive = chunksOf(readFileSync(`${to.root}/bad.tar`));
+  await expect(volumes.importArchive(to.node, VOLUME, archive)).rejects.toMatchObject({ code: "conflict" });
+});
+
+test("old data cannot be brought back on a full disk, nor replaced data while a container has it", async () => {
+  mountDisk(to, "size=1m");
+  to.sh(`mkdir -p ${DATA}`);
+  await volumes.checkOldData(to.node, "data");
+  to.users = [CONTAINER];
+  await expect(volumes.checkOldData(to.node, "data", "old")).rejects.toThrow("davit does not manage that container");
+  to.users = [{ ...CONTAINER, state: "exited" }];
+  await expect(volumes.checkOldData(to.node, "data", "old")).rejects.toThrow("container 1 mounts volume old");
+  to.sh("cat /dev/zero > volumes/other 2>/dev/null || true");
+  await expect(volumes.checkOldData(to.node, "data")).rejects.toThrow("its disk is full");
+  expect(to.sh("ls volumes/data")).toBe("_data");
 });

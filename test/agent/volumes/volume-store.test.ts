@@ -8,6 +8,7 @@ import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import { type DataHistory, type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
 import type { ActivateRequest } from "../../../src/core/protocol/volume-store-calls.ts";
 import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
+import { mustKeepReplica } from "../../../workers/agent/volumes/store/history-rules.ts";
 import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
 import { VolumeNode } from "../../fakes/volume-node.ts";
@@ -111,6 +112,11 @@ test.each([
     if (isKept) expect(contentsOf("data.replaced-op")).toBe(before);
   },
 );
+
+test("a replica that somebody has changed is kept, however many kept replicas exist", () => {
+  const comparison = { files: 1, bytes: 1, removedFiles: 0, removedBytes: 0, unchangedFiles: 0, isChanged: true };
+  expect(mustKeepReplica(comparison, [1, 1, 1, 1, 1, 1])).toBe(true);
+});
 
 test("syncing an empty volume does not delete a replica that still contains data", async () => {
   const node = newNode();
@@ -221,4 +227,56 @@ test("replaced data has the cluster's label only if the cluster has created the 
     await node.store.activate(IMPORT);
     expect(node.entries.get("data.replaced-op")?.volume.labels).toEqual(labels);
   }
+});
+
+test("data without a saved time of its last use gets the time of the last change of a file", async () => {
+  const node = new LocalNode("n1");
+  onTestFinished(() => node.remove());
+  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const store = new VolumeStore({ ...input, clusterId: "c" });
+  node.sh("mkdir -p volumes/data/_data && echo outdated > volumes/data/davit-history.json");
+  node.sh("cd volumes/data/_data && mkdir db && echo 1 > db/log && touch -d 2001-01-01 .");
+  const changedAtMs = Number(node.sh("stat -c %Z volumes/data/_data/db/log")) * 1_000;
+  expect((await store.list())[0]?.modifiedAtMs).toBeGreaterThanOrEqual(changedAtMs);
+  const history = await store.assignRole({
+    volume: "data",
+    assignment: { role: "stale", supersededBy: { lineage: SECOND } },
+  });
+  expect(history.usedAtMs).toBeGreaterThanOrEqual(changedAtMs);
+});
+
+test("replaced data that a container mounts does not take the place of the volume's data", async () => {
+  const node = newNode();
+  node.put("data", ["current"]);
+  node.put("staging", ["replaced"]);
+  node.inUse = new Set(["staging"]);
+  await expect(node.store.activate(IMPORT)).rejects.toThrow("mounts volume staging");
+  expect(node.writesOf("data")).toEqual(["current"]);
+});
+
+test.each([
+  ["a line is appended", "echo more >> f1", true],
+  ["a file is added with an old time", "touch -d 2001-01-01 added", true],
+  ["a file is rewritten with the same size", "echo 9 > f1", true],
+  ["it is only read and linked", "cat *; ln f1 ../link", false],
+])("a sync keeps a replica that somebody has changed by hand (%s)", async (_, change, isKept) => {
+  const node = new LocalNode("n1");
+  onTestFinished(() => node.remove());
+  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const store = new VolumeStore({ ...input, clusterId: "c" });
+  const sync = (operationId: string) =>
+    store.activate({
+      ...IMPORT,
+      content: { kind: "copy", source: SOURCE, copiedAtMs: 5 },
+      mayBeUnchanged: true,
+      operationId,
+    });
+  const stage =
+    "mkdir -p volumes/staging/_data; cd volumes/staging/_data; echo 1 | tee f1 f2 f3 f4 f5 f6 f7; touch -d 2020-01-01 *";
+  node.sh(stage);
+  await sync("first");
+  await sync("without changes");
+  node.sh(`cd volumes/data/_data; ${change}`);
+  node.sh(stage);
+  expect(await sync("next")).toEqual(isKept ? { keptAs: "data.replaced-op" } : {});
 });

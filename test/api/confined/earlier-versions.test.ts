@@ -47,6 +47,12 @@ describe.each([
     return serving;
   }
 
+  test("the refusal of a file that drops the service names its deployed version", async () => {
+    const { ci } = await deployedByAdmin();
+    const text = await forbidden(deploy(ci, stack({}, { services: { z: { image: "web:v1" } } })));
+    expect(text).toContain("ci_x would still run while this removes it, and in its deployed version 1");
+  });
+
   test("a confined token cannot deploy the service without that setting until it has removed the service", async () => {
     const { ci, backend } = await deployedByAdmin();
     for (const spec of [PLAIN, CANARY, WITH_HOOK]) {
@@ -121,4 +127,15 @@ describe("a network of another stack that an admin's version adds to a service",
     expect(await excludedNetworks("ci", "network=shop_back")).toEqual([undefined, undefined]);
     expect(await excludedNetworks("blog")).toEqual([undefined, undefined]);
   });
+});
+
+test("a refused rollback names the version that has the setting, and says how to choose another", async () => {
+  const { ci, client, backend } = await setUp();
+  for (const spec of [stack({ volumes: ["/srv:/srv"] }), stack()]) {
+    await deploy(client, spec);
+    backend.run(60_000);
+  }
+  expect(await forbidden(ci("POST /v1/services/{ref}/rollback", { ...X, body: {} }))).toMatch(
+    /in version 1, to which this would return, mounts \/srv of its node[^]*davit rollout history ci_x/,
+  );
 });

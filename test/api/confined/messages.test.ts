@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
+import { withAdminNotes } from "../../../src/core/confinement/hidden-texts.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { deploy, refusal, type Serving } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA } from "./set-up.ts";
@@ -49,11 +50,49 @@ describe("what errors and warnings tell a confined token", () => {
       hosts: [],
       failures: 1,
       lastError,
+      briefError: `${address} refused the connection; n1 reports a network problem`,
     });
     await grant(serving, "ci", "port=1");
     const text = JSON.stringify([await serving.ci("GET /v1/certificates"), await serving.ci("GET /v1/ingress")]);
     expect(text).toContain("(hidden) refused the connection; n1 reports a network problem");
     expect(text).not.toContain("secret.example.com");
+  });
+
+  test("the refusal of a bind mount says how the same folder is granted", async () => {
+    const serving = await setUp();
+    await grant(serving, "ci", "bind=/srv/ci:ro");
+    for (const mount of ["/srv/ci:/x", "/srv/ci/:/x:ro"])
+      expect(await forbidden(deploy(serving.ci, stack({ volumes: [mount] })))).toContain(
+        "mount it as /srv/ci:TARGET:ro",
+      );
+  });
+
+  test("the refusal of a backup repository says how the same repository is granted", async () => {
+    const serving = await setUp();
+    await grant(serving, "ci", "backup=n2:/srv/b");
+    expect(await forbidden(deploy(serving.ci, stack(MOUNTS_D, backup({ repository: "n2:/srv/b/" }))))).toContain(
+      "write the repository as n2:/srv/b, which is granted",
+    );
+  });
+
+  test("a refusal does not blame the Compose file for a setting that only the deployed service has", async () => {
+    const { ci, client } = await setUp();
+    await deploy(client, stack({ dns: ["10.9.9.9"] }));
+    for (const act of [
+      () => deploy(ci, stack()),
+      () => ci("POST /v1/stacks/{name}/run-templates", { name: "ci", body: stack() }),
+    ])
+      expect(await forbidden(act())).toMatch(/ci_x in its deployed version 1 [^]*remove the service/);
+  });
+
+  test("a problem's remedy says so if only an admin can run its command", async () => {
+    const { ci, client, backend } = await setUp();
+    await deploy(ci, stack({ deploy: { placement: { constraints: ["node.labels.zone == moon"] } } }));
+    backend.run(120_000);
+    const remediesOf = async (caller: typeof ci) =>
+      (await caller("GET /v1/status")).problems.map(({ remedy }) => remedy).join("\n");
+    expect(await remediesOf(ci)).toMatch(/davit node label.*ask an admin/);
+    expect(await remediesOf(client)).not.toContain("ask an admin");
   });
 
   test("a value that no grant could make valid is refused with its real fault, and without advice to ask for a grant", async () => {
@@ -86,15 +125,18 @@ describe("what errors and warnings tell a confined token", () => {
     const spec = stack({ volumes: ["d:/d"] }, { volumes: { d: { name: "shop_data" } } });
     expect(await forbidden(deploy(serving.ci, spec))).not.toContain("external");
     await grant(serving, "ci", "volume=shop_data");
-    expect(await forbidden(deploy(serving.ci, spec))).toContain("write 'external: true' to use that volume");
+    expect(await forbidden(deploy(serving.ci, spec))).toContain(
+      "write 'external: true' to use that volume in a Compose file",
+    );
   });
 
   test("a hint names the simple way out of a mistyped service or a needless backup password", async () => {
     const serving = await setUp();
     await grant(serving, "ci", "backup=/b");
-    expect(await forbidden(deploy(serving.ci, stack({ "x-davit": { affinity: ["dbb"] } })))).toContain(
-      "name a service of this Compose file",
-    );
+    for (const typo of ["dbb", "main_dbb"])
+      expect(await forbidden(deploy(serving.ci, stack({ "x-davit": { affinity: [typo] } })))).toContain(
+        "name a service of this Compose file",
+      );
     const spec = stack(MOUNTS_D, backup({ repository: "/b", password: "volume_backup_password" }));
     expect(await forbidden(deploy(serving.ci, spec))).toMatch(/leave out that setting: the password is the default$/);
   });
@@ -185,6 +227,15 @@ describe("what errors and warnings tell a confined token", () => {
     expect(await forbidden(deploy(ci, stack(route("shop.example.com"))))).toContain("choose another host name");
   });
 
+  test("the hint for an image ID asks for a name, and a hint for several settings gives the general advice last", async () => {
+    const { ci } = await setUp();
+    const image = "bc6ffc6346e1";
+    expect((await refusal(deploy(ci, stack({ image })))).hint).toBe("write the image's name and tag");
+    expect((await refusal(deploy(ci, stack({ image, ports: ["8888:80"] })))).hint).toContain(
+      "write the image's name and tag, and deploy without the other settings, or ask an admin",
+    );
+  });
+
   test("error hints tell the user of a stack-confined token to ask an admin, instead of suggesting a command that would be refused", async () => {
     const { ci } = await setUp();
     await deploy(ci, WITH_DATA);
@@ -196,7 +247,9 @@ describe("what errors and warnings tell a confined token", () => {
         message: expect.stringContaining("confined"),
         hint: expect.stringMatching(/ask an admin$/),
       });
-    expect((await refusal(deploy(ci, secret("ci_none")))).hint).toContain("ask an admin");
+    expect((await refusal(deploy(ci, secret("ci_none")))).hint).toBe(
+      "create it: davit secret create --stack ci ci_none FILE",
+    );
   });
 
   test("the hint for an admin's refused deploy says when a confined token controls the secret, instead of advising the admin to use that secret", async () => {
@@ -206,4 +259,9 @@ describe("what errors and warnings tell a confined token", () => {
     const other = stack({ secrets: ["s"] }, { secrets: { s: { external: true, name: "ci_a_key" } } }, "ci_a");
     expect((await refusal(deploy(client, { ...other, secrets }))).hint).toContain("A confined token");
   });
+});
+
+test("a hint with two alternatives says which of them needs an admin", () => {
+  const hint = "stop it first: davit service scale ci_x=0, or davit node drain n2";
+  expect(withAdminNotes({ hint }).hint).toBe(`${hint} (ask an admin: a confined token cannot use davit node drain)`);
 });

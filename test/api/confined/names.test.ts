@@ -127,6 +127,19 @@ describe("names", () => {
     ]);
   });
 
+  test("a command that would need a hidden name is not recommended to a confined token", async () => {
+    const { ci, backend } = await setUp();
+    const message = "Run davit volume move ci_d n2, or davit volume move shop_data n1. Then davit stops shop_web";
+    const events = [{ type: "task.waiting", subject: { kind: "stack", id: "ci", name: "ci" }, message }];
+    await backend.mutate(() => ({ changes: [], preconditions: [], events, audit: [], result: undefined }));
+    expect(await Array.fromAsync(ci.events({ past: true }))).toMatchObject([
+      {
+        message:
+          "Run davit volume move ci_d n2, or (a command for another stack: ask an admin). Then davit stops (hidden)",
+      },
+    ]);
+  });
+
   test("the failure of a backup does not name another stack's volume in the same repository", async () => {
     const { ci, backend } = await setUp();
     await deploy(ci, WITH_DATA);
@@ -168,7 +181,9 @@ describe("names", () => {
     expect(await forbidden(deploy(ci, withPassword))).toContain("which starts with ci_");
     const volume = { ...unclaimedVolume("ci_data", asId("restored"), 0), index: 1 };
     backend.model.state.volume.set(volume.id, volume);
-    expect((await refusal(deploy(ci, WITH_DATA))).hint).toBe("ask an admin to deploy the stack once");
+    expect((await refusal(deploy(ci, WITH_DATA))).hint).toBe(
+      "ask an admin to check whose data it has, and to deploy that stack once",
+    );
   });
 
   test("an access log has no lines from before the service was created", async () => {
@@ -240,6 +255,12 @@ describe("names", () => {
         expect(await forbidden(deploy(ci, stack({ image: `${host}/${name}` })))).toContain("cannot be an image of");
     for (const image of ["docker.io/library/nginx:1.27", "docker.io/my-team/app.v2", "docker.io/redis", "team/app:1.0"])
       await deploy(ci, stack({ image }));
+  });
+
+  test("a refusal repeats a node's address from the token's own file, so that an admin can run its command", async () => {
+    const { ci, backend } = await setUp();
+    const address = [...backend.model.state.node.values()][0]?.address.host;
+    expect(await forbidden(deploy(ci, stack({ dns: [address] })))).toContain(`davit grant add ci dns=${address}`);
   });
 
   test("a stack-confined token cannot use an image that was pushed for another stack", async () => {

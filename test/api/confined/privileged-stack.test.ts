@@ -22,7 +22,7 @@ describe("a stack that an admin has made privileged", () => {
       () => ci.exec("ci_x.1", { argv: ["sh"], tty: false }),
       () => deploy(ci, WITH_DATA),
     ])
-      expect(await forbidden(act())).toContain("ci_x is privileged");
+      expect(await forbidden(act())).toMatch(/ci_x (in its deployed version 1 )?is privileged/);
     expect(await ci("GET /v1/grants")).toEqual([{ stack: "ci", grants: [], missing: ["privileged"] }]);
     await ci("POST /v1/services/{ref}/stop", X);
     await forbidden(ci("POST /v1/services/{ref}/start", X));
@@ -64,7 +64,7 @@ describe("a stack that an admin has made privileged", () => {
     const exportData = () => Array.fromAsync(ci.exportVolume("ci_data", {}));
     for (const act of [() => ci("POST /v1/services/{ref}/restart", X), exportData])
       expect(await forbidden(act())).toContain("remove the service with davit service rm");
-    expect(await forbidden(deploy(ci, WITH_DATA))).toContain("is privileged in its deployed version 1");
+    expect(await forbidden(deploy(ci, WITH_DATA))).toContain("in its deployed version 1 is privileged");
     expect(await Array.fromAsync(ci.events({ past: true, type: "volume.export_failed" }))).toEqual([]);
   });
 

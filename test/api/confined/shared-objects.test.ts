@@ -1,11 +1,12 @@
 // Tests what a confined token can do to another stack through a volume, a network or a service that both use.
 
 import { expect, test } from "vitest";
-import { confinedBackend, MAX_SEARCHES_PER_NODE } from "../../../src/api/confined/backend.ts";
+import { confinedBackend, MAX_SEARCHES_PER_NODE, type SearchQueues } from "../../../src/api/confined/backend.ts";
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
+import { visibleState } from "../../../src/core/confinement/visible-state.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { deploy, refusal } from "../serving.ts";
-import { backup, forbidden, grant, MOUNTS_D, setUp, stack } from "./set-up.ts";
+import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack } from "./set-up.ts";
 
 const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
 
@@ -21,8 +22,8 @@ test("a confined token cannot take its volume away from the node where another s
   backend.run(30_000);
   backend.model.node("n3");
   const request = { ref: "ci_d", body: { node: "n3" } };
-  for (const route of ["POST /v1/volumes/{ref}/restore", "POST /v1/volumes/{ref}/forget"] as const)
-    expect(await forbidden(ci(route, request))).toContain("on the same node as a volume of another stack");
+  for (const path of ["POST /v1/volumes/{ref}/restore", "POST /v1/volumes/{ref}/forget"] as const)
+    expect(await forbidden(ci(path, request))).toContain("on the same node as a volume of another stack");
   await client("DELETE /v1/services/{ref}", { ref: "blog_x" });
   backend.run(30_000);
   await ci("POST /v1/volumes/{ref}/forget", request);
@@ -96,14 +97,16 @@ test("a confined token cannot join a network that does not exist yet and would n
   await deploy(serving.ci, spec);
 });
 
-test("a confined token's slow reads of logs leave a node's other searches free, and its further reads wait for their turn", async () => {
+test("a confined stack's slow reads of logs leave a node's other searches free, and its further reads wait for their turn", async () => {
   const { backend } = await setUp();
   const running: PromiseWithResolvers<void>[] = [];
   const readLogs = (): Promise<void> =>
     running[running.push(Promise.withResolvers<void>()) - 1]?.promise ?? expect.fail();
-  const confined = confinedBackend(Object.assign(backend, { readLogs }), { token: "ci", pattern: "ci" }, () => 0);
+  const searches: SearchQueues = new Map();
+  const ofAnotherToken = () =>
+    confinedBackend(Object.assign(backend, { readLogs }), { token: "ci", pattern: "ci" }, () => 0, searches);
   const read = (node: string, { signal } = new AbortController()) =>
-    confined.readLogs(asId<"node">(node), { keys: [] }, () => {}, signal);
+    ofAnotherToken().readLogs(asId<"node">(node), { keys: [] }, () => {}, signal);
   const first = Array.from({ length: MAX_SEARCHES_PER_NODE }, () => read("n1"));
   const cancelled = new AbortController();
   const waiting = [read("n1", cancelled), read("n1")];
@@ -116,4 +119,57 @@ test("a confined token's slow reads of logs leave a node's other searches free, 
   await expect.poll(() => running.length, { timeout: 60_000 }).toBe(MAX_SEARCHES_PER_NODE + 2);
   running.at(-1)?.resolve();
   await waiting[1];
+});
+
+test("the reason why a volume has no second copy does not describe another stack's service that mounts it", async () => {
+  const { ci, backend } = await setUp();
+  await deploy(ci, stack(MOUNTS_D, { volumes: { d: { "x-davit": { copies: 2 } } } }));
+  backend.run(30_000);
+  const { id } = await ci("GET /v1/volumes/{ref}", { ref: "ci_d" });
+  const pin = backend.model.state.volumePin.get(id) ?? expect.fail("the volume is on no node");
+  const record = { ...pin, noReplicaReason: "n2: shop_web cannot run there: n2 lacks zone=private" };
+  const changes = [{ op: "put", kind: "volumePin", record }] as const;
+  await backend.mutate(() => ({ changes, preconditions: [], events: [], audit: [], result: undefined }));
+  expect((await ci("GET /v1/volumes/{ref}", { ref: "ci_d" })).noCopyReason).toBe(
+    "n2: a service of another stack needs the volume, and cannot run there",
+  );
+});
+
+test("a confined token is told to ask an admin if another stack uses what it wants to remove or move", async () => {
+  const { ci, client, backend } = await setUp();
+  await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
+  const volumes = { d: { name: "ci_d", external: true }, own: {} };
+  const networks = { default: { name: "ci_default", external: true } };
+  await deploy(client, stack({ volumes: ["d:/d", "own:/own"] }, { volumes, networks }, "blog"));
+  backend.run(30_000);
+  backend.model.node("n3");
+  for (const act of [
+    () => ci("DELETE /v1/stacks/{name}", { name: "ci", volumes: true }),
+    () => ci("DELETE /v1/volumes/{ref}", { ref: "ci_d" }),
+    () => ci("DELETE /v1/networks/{ref}", { ref: "ci_default" }),
+    () => ci("POST /v1/volumes/{ref}/move", { ref: "ci_d", body: { node: "n3" } }),
+  ])
+    expect((await refusal(act())).hint).toMatch(/leave .*, or ask an admin$/);
+});
+
+test("a confined token removes its stack with its volumes although another stack mounts an external one", async () => {
+  const serving = await setUp();
+  const { ci, client } = serving;
+  await grant(serving, "ci", "volume=common");
+  const volumes = { d: { name: "common", external: true } };
+  await deploy(ci, stack(MOUNTS_D, { volumes }));
+  await deploy(client, stack(MOUNTS_D, { volumes }, "blog"));
+  await ci("DELETE /v1/stacks/{name}", { name: "ci", volumes: true });
+  expect(await client("GET /v1/volumes/{ref}", { ref: "common" })).toMatchObject({ services: ["blog_x"] });
+});
+
+test("a confined token does not see the certificate of a host name that it has given up", async () => {
+  const serving = await setUp();
+  const { state } = serving.backend.model;
+  await grant(serving, "ci", "host=a.test");
+  await deploy(serving.ci, stack(route("a.test", { tls: "auto" })));
+  state.certificate.set("a.test", { id: "a.test", hosts: ["a.test"] } as never);
+  expect(visibleState(state, "ci").certificate.size).toBe(1);
+  await deploy(serving.ci, stack());
+  expect(visibleState(state, "ci").certificate.size).toBe(0);
 });

@@ -67,7 +67,7 @@ describe("an image that a confined token has pushed", () => {
 
 describe("a service that a confined token has deployed", () => {
   const HOOK = { post_start: [{ command: ["cat", "/srv/file"] }] };
-  const KEEPS = "it would keep what a confined token has deployed";
+  const KEEPS = "it would keep what a confined token may have deployed";
 
   test("gets no bind mount from the Docker API, also after an admin's other updates, until that is granted", async () => {
     const serving = await setUp();
@@ -148,5 +148,35 @@ describe("the backup commands that a confined token has set", () => {
     const { client } = await setUpCommands();
     await deploy(client, stack({ volumes: ["d:/d", "/srv:/srv"] }, COMMANDS));
     expect(await client("GET /v1/services/{ref}", X)).toMatchObject({ version: 2 });
+  });
+});
+
+describe("what a restore has found only on the nodes", () => {
+  /** Leaves the records as a restore from an earlier backup does. */
+  function forgetAuthors({ backend }: Serving): void {
+    const { serviceVersion, image } = backend.model.state;
+    for (const { isFromConfinedToken: _author, ...version } of serviceVersion.values())
+      serviceVersion.set(version.id, { ...version, isRebuiltFromTasks: true });
+    image.clear();
+  }
+
+  test("counts as a confined token's version, also after an update that keeps parts of it", async () => {
+    const serving = await setUp();
+    await deploy(serving.ci, stack());
+    forgetAuthors(serving);
+    await expect(addBindMount(serving)).rejects.toThrow("it would keep what a confined token");
+    await serving.client("POST /v1/services/{ref}/update", { ...X, body: { image: "web:v2" } });
+    await expect(addBindMount(serving)).rejects.toThrow("it would keep what a confined token");
+    await deploy(serving.client, stack(WITH_BIND));
+  });
+
+  test("counts as a confined token's image, until the admin names its digest", async () => {
+    const serving = await setUp();
+    await pushAsToken(serving);
+    await deploy(serving.ci, stack());
+    forgetAuthors(serving);
+    const { message, hint = "" } = await refusal(deploy(serving.client, stack(WITH_BIND)));
+    expect(message).toContain("a confined token may have pushed its image");
+    await deploy(serving.client, stack({ ...WITH_BIND, image: /with image: (\S+)\. /.exec(hint)?.[1] }));
   });
 });

@@ -25,9 +25,11 @@ class Authority implements CertificateIssuer {
     this.#clock = clock;
   }
 
-  issue(request: IssueRequest): Promise<string> {
+  async issue(request: IssueRequest): Promise<string> {
     this.requests.push(request);
-    return this.refusal === undefined ? Promise.resolve(`${this.#clock.nowMs()}|`) : Promise.reject(this.refusal);
+    if (this.refusal === undefined) return `${this.#clock.nowMs()}|`;
+    await request.publishChallenge({ kind: "http", token: "t", keyAuthorization: "t.key" });
+    throw this.refusal;
   }
 
   renewalInfo = () => Promise.resolve(this.advice);
@@ -37,6 +39,7 @@ function start(refusal?: IssueRefusedError): {
   readonly clock: FakeClock;
   readonly authority: Authority;
   readonly loop: CertificateController;
+  readonly queue: CommitQueue;
 } {
   const clock = new FakeClock();
   const authority = new Authority(clock);
@@ -71,10 +74,10 @@ function start(refusal?: IssueRefusedError): {
     decrypt: (encrypted) => encrypted,
     jitterOf: () => 0.5,
     laggingNodes: () => [],
-    networkErrors: () => new Map(),
+    networkErrors: () => new Map([["n1", "route other.test/ is left out"]]),
   });
   loop.start();
-  return { clock, authority, loop };
+  return { clock, authority, loop, queue };
 }
 
 test("a certificate is renewed within hours when its authority asks for an early replacement", async () => {
@@ -101,5 +104,15 @@ test("a rate-limited certificate order is not retried before the time that the c
   expect(authority.requests).toHaveLength(1);
   await clock.advance(2_000);
   expect(authority.requests).toHaveLength(2);
+  loop.stop();
+});
+
+test("a failed order is recorded with the nodes' network errors, and without them for confined tokens", async () => {
+  const { clock, loop, queue } = start(new IssueRefusedError("refused", 60_000));
+  await clock.advance(1_000);
+  expect(queue.state.certificate.get(HOST)).toMatchObject({
+    lastError: "refused; on n1: route other.test/ is left out",
+    briefError: "refused; n1 reports a network problem",
+  });
   loop.stop();
 });

@@ -2,6 +2,7 @@
 // memory. The stack has one database with the volume `data`.
 
 import type { Controller } from "../../../src/coordinator/controllers/controller.ts";
+import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
 import { VolumeInventoryController } from "../../../src/coordinator/volumes/volume-inventory-controller.ts";
 import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
 import type { VolumeStoreClient } from "../../../src/coordinator/volumes/volume-store-client.ts";
@@ -135,6 +136,7 @@ export class HistoryCluster {
     this.#controllers = [
       new VolumeInventoryController(this.context, { store, createIdGenerator: () => this.#newId }),
       new VolumeTransferController(this.context, {
+        slots: new NodeSlots(),
         store,
         client: {
           copy: (from, to, volume) => stage("incoming", from, to, volume),

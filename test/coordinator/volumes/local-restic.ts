@@ -19,7 +19,15 @@ export function localRestic(host: LocalNode, users: readonly MountingContainer[]
   const handlers = createBackupOperations((argv, options) =>
     runCaptured(argv, { ...options, env: { ...options?.env, PATH } }),
   );
-  const context: OperationContext = {
+  const context = localContext(host, users, driverOpts);
+  const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>
+    handlers[name](context, request);
+  const transports = { ...localHosts(host), operations: { call } as VolumeOperations };
+  return createResticClient(createRepositoryClient(transports, createLegacyRestic(transports)));
+}
+
+export function localContext(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): OperationContext {
+  return {
     volumes: folderVolumes(`${host.root}/volumes`, users, driverOpts),
     clock: createSystemClock(),
     clusterId: "c",
@@ -29,10 +37,6 @@ export function localRestic(host: LocalNode, users: readonly MountingContainer[]
     output: async () => undefined,
     signal: new AbortController().signal,
   };
-  const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>
-    handlers[name](context, request);
-  const transports = { ...localHosts(host), operations: { call } as VolumeOperations };
-  return createResticClient(createRepositoryClient(transports, createLegacyRestic(transports)));
 }
 
 function folderVolumes(

@@ -7,6 +7,7 @@ import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
 import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
 import { type BackupTarget, createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
+import type { BackupOutcome } from "../../../src/coordinator/volumes/restic-client.ts";
 import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
 import { SNAPSHOT_FOLDER } from "../../../src/core/model/function-files.ts";
 import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
@@ -15,12 +16,18 @@ import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-f
 import { storeRepository } from "../../../workers/agent/volumes/backup/remote-init.ts";
 import { LAST_BACKUP_FILE, parseLastBackup } from "../../../workers/agent/volumes/last-backup.ts";
 import { localHosts, LocalNode } from "./local-hosts.ts";
-import { localRestic } from "./local-restic.ts";
+import { fingerprintData } from "../../../workers/agent/volumes/previous-data.ts";
+import { localContext, localRestic } from "./local-restic.ts";
 
 const host = new LocalNode("n1");
 const restic = localRestic(
   host,
-  ["other_app", "shop_db"].map((id) => ({ id, name: id, state: "running", labels: { "davit.service": id } })),
+  ["other_app", "shop_db"].map((id) => ({
+    id,
+    name: id,
+    state: "running",
+    labels: { "davit.service": id, "davit.task": id },
+  })),
 );
 const place: BackupTarget = {
   node: host.node,
@@ -46,6 +53,7 @@ for last; do :; done
 [ ! -e password ] || printf %s "$RESTIC_PASSWORD" | cmp -s - password || printf %s "$RESTIC_PASSWORD" | cmp -s - password2 || { echo "Fatal: wrong password or no key found" >&2; exit 1; }
 case $1 in
   backup) echo "$@" >backup-args; id=0000000$(ls repo | wc -l); mkdir repo/$id; cp -a ${DATA} repo/$id; date -u +%FT%T.%NZ >repo/$id/time
+    printf '%s\\n' "$@" | sed -n 's/^--exclude=\\(.*\\)/"\\1"/p' >repo/$id/excludes
     (cd ${DATA}; sh ${host.root}/during-backup)
     echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":'$(find repo/$id/_data -type f -size +0 | wc -l)',"data_added":1}'
     [ ! -s errors ] || { cat errors >&2; exit 3; } ;;
@@ -53,10 +61,12 @@ case $1 in
   forget) [ ! -e stale-lock -a ! -e locked ] || { echo "repository is already locked by PID 7 on n9" >&2; exit 1; }; 
     if [ $2 = --dry-run ]; then echo '[{"remove":null},{"remove":[{"short_id":"0a","time":"1970-01-01T00:00:01Z"},{"short_id":"0b","time":"1970-01-01T00:00:02Z"}]}]'; else echo "$@" >forgot; fi ;;
   key) cp $last password2; echo added >>keys ;;
+  dump) [ ! -e missing-pack ] || { echo "Load(<data/6e15>, 9, 0) failed: file does not exist" >&2; exit 1; }; ls repo/$2$3; [ ! -e during-dump ] || sh during-dump ;;
   unlock) rm -f stale-lock ;;
   stats) echo '{"total_size":'$(du -sb repo/$last/_data | cut -f1)'}' ;;
   snapshots) while [ -e offline ]; do echo "Stat(<config/>) returned error, retrying after 1s: connection refused" >&2; done
-    echo "removing 1 old cache dirs from /var/lib/davit/restic"; for id in $(ls repo); do echo '{"short_id":"'$id'","time":"'$(cat repo/$id/time)'","tags":['$(cat repo/$id/tags 2>/dev/null)']}'; done | paste -sd, | sed 's/.*/[&]/' ;;
+    [ ! -e unlistable ] || { echo "Fatal: timeout" >&2; exit 1; }
+    echo "removing 1 old cache dirs from /var/lib/davit/restic"; for id in $(ls repo); do echo '{"short_id":"'$id'","time":"'$(cat repo/$id/time)'","tags":['$(cat repo/$id/tags 2>/dev/null)'],"excludes":['$(cat repo/$id/excludes 2>/dev/null)']}'; done | paste -sd, | sed 's/.*/[&]/' ;;
   restore) echo "$@" >restore-args; cp -a repo/$2/_data $last; cd $last/_data; sh ${host.root}/after-restore ;;
 esac`;
 
@@ -74,6 +84,11 @@ function backUp(errors: readonly object[] = [], target = place): ReturnType<type
   const lines = errors.map((error) => `${JSON.stringify({ message_type: "error", during: "archival", ...error })}\n`);
   writeFileSync(join(host.root, "errors"), lines.join(""));
   return restic.backUp(target, OPTIONS);
+}
+
+/** Returns the target as the coordinator knows it after this backup. */
+function after({ snapshot, seenSnapshots = [] }: BackupOutcome, target = place): BackupTarget {
+  return { ...target, lastBackup: { snapshot, atMs: Date.now(), seenSnapshots } };
 }
 
 const hasForgotten = (): boolean => host.sh("ls").includes("forgot");
@@ -185,11 +200,12 @@ test("a volume backup deletes no older backups if the volume's disk was reverted
   const options = { ...OPTIONS, retentionPolicy: {} };
   await restic.backUp(place, options);
   host.sh("cp -a volumes earlier");
-  const { snapshot } = await restic.backUp(place, options);
+  const last = await restic.backUp(place, options);
   host.sh("rm -r volumes; mv earlier volumes");
-  const next = await restic.backUp(place, { ...OPTIONS, requiredSnapshot: snapshot });
+  const next = await restic.backUp(after(last), { ...OPTIONS, requiredSnapshot: last.snapshot });
+  expect(next.foreignSnapshot).toBeUndefined();
   expect(hasForgotten()).toBe(false);
-  await restic.backUp(place, { ...OPTIONS, requiredSnapshot: next.snapshot });
+  await restic.backUp(after(next), { ...OPTIONS, requiredSnapshot: next.snapshot });
   expect(hasForgotten()).toBe(true);
 });
 
@@ -249,7 +265,12 @@ test("if a repository lock prevents marking a failed backup as incomplete, resto
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
   const afterFailure = {
     ...place,
-    failedBackups: { lastCompleteSnapshotId, span: { fromMs: 0, untilMs: Infinity }, untaggedSnapshotIds: [] },
+    failedBackups: {
+      volumeId: "v1",
+      lastCompleteSnapshotId,
+      span: { fromMs: 0, untilMs: Infinity },
+      untaggedSnapshotIds: [],
+    },
   };
   await restic.restore(afterFailure, "data", "latest");
   expect(host.sh("cat volumes/davit-incoming-v1/_data/top; : >errors")).toBe("1");
@@ -260,6 +281,27 @@ test("if a repository lock prevents marking a failed backup as incomplete, resto
   const marks = (await restic.listSnapshots(place)).map(({ isIncomplete }) => isIncomplete === true);
   expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
 });
+
+test.each([
+  ["this version", { ...place, volumeId: "other" }],
+  ["davit 0.2.0", oldPlace],
+])(
+  "backups that another cluster makes with %s while the volume's own fail are not marked as incomplete",
+  async (_, other) => {
+    const { snapshot: lastCompleteSnapshotId } = await backUp();
+    await backUp([], other);
+    const span = { fromMs: 0, untilMs: Infinity };
+    await backUp([], {
+      ...place,
+      failedBackups: { volumeId: "v1", lastCompleteSnapshotId, span, untaggedSnapshotIds: [] },
+    });
+    expect((await restic.listSnapshots(place)).map(({ isIncomplete }) => isIncomplete === true)).toEqual([
+      false,
+      false,
+      false,
+    ]);
+  },
+);
 
 test("a restic snapshot that is newer than the last recorded backup is restored, provided no backup failed when it was taken", async () => {
   const { snapshot: lastCompleteSnapshotId } = await backUp();
@@ -326,11 +368,11 @@ test.each([
 ])(
   "on a node with the %s agent version, backups of a volume that has become empty do not displace the volume's earlier backups",
   async (_, target) => {
-    await backUp([], target);
+    const full = await backUp([], target);
     host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
     await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
     expect([await restic.restore(place, "data", "latest"), hasForgotten()]).toEqual(["00000000", false]);
-    await restic.backUp(target, { ...OPTIONS, refuseIfEmpty: false });
+    await restic.backUp(after(full, target), { ...OPTIONS, refuseIfEmpty: false });
     expect(hasForgotten()).toBe(true);
   },
 );
@@ -360,7 +402,7 @@ test("a sparse file that is larger than the disk is restored if restic can keep 
   expect(host.sh("cat restore-args")).toContain("--sparse");
 });
 
-test("a volume restore is refused if the old and restored data do not both fit, unless the user allows deleting the unused old data", async () => {
+test("a volume restore is refused if the old and restored data do not both fit, unless the user allows deleting the old data, which nothing has changed since", async () => {
   host.sh(`mv volumes/data .; mount -t tmpfs -o size=10m tmpfs volumes; mv data volumes`);
   onTestFinished(() => void host.sh("umount -l volumes"));
   host.sh(`head -c 6M /dev/zero > ${DATA}/large`);
@@ -369,11 +411,27 @@ test("a volume restore is refused if the old and restored data do not both fit, 
   const withoutUsers = localRestic(host, []);
   await expect(withoutUsers.restore(place, "data", "latest")).rejects.toThrow("add --delete-previous");
   await expect(withoutUsers.verify(place)).rejects.toThrow(/deletes old copies$/);
-  await expect(restic.restore(place, "data", "latest", true)).rejects.toThrow("container other_app, shop_db uses it");
+  const fingerprint = (): Promise<string> => fingerprintData(localContext(host, []), "data");
+  const beforeWrite = await fingerprint();
+  host.sh(`echo later > ${DATA}/a/later`);
+  await expect(withoutUsers.restore(place, "data", "latest", beforeWrite)).rejects.toMatchObject({
+    kind: "data_changed",
+  });
+  await expect(restic.restore(place, "data", "latest", await fingerprint())).rejects.toThrow(
+    "container other_app, shop_db uses it",
+  );
+  host.sh("touch missing-pack");
+  await expect(withoutUsers.restore(place, "data", "latest", await fingerprint())).rejects.toThrow(
+    "cannot be read completely",
+  );
+  host.sh(`rm missing-pack; echo 'echo more >> ${DATA}/a/later; rm during-dump' > during-dump`);
+  await expect(withoutUsers.restore(place, "data", "latest", await fingerprint())).rejects.toThrow("used or changed");
   host.sh(`mv ${DATA}/large volumes/other`);
-  await expect(withoutUsers.restore(place, "data", "latest", true)).rejects.toThrow(/deletes old copies$/);
+  await expect(withoutUsers.restore(place, "data", "latest", await fingerprint())).rejects.toThrow(
+    /deletes old copies$/,
+  );
   expect(host.sh(`cat ${DATA}/top; mv volumes/other ${DATA}/large`)).toBe("1");
-  await withoutUsers.restore(place, "data", "latest", true);
+  await withoutUsers.restore(place, "data", "latest", await fingerprint());
   expect(host.sh(`ls ${DATA}; ls volumes/davit-incoming-v1/_data`)).toBe("a\nb\nlarge\nlink\ntop");
 });
 
@@ -389,6 +447,15 @@ test("a backup repository inside the backed-up volume or in memory is refused if
   }
 });
 
+test("a folder on an SFTP server is checked like a folder of a node if that server is a node", async () => {
+  const target = {
+    ...place,
+    repository: { kind: "sftp", host: "n1", path: "/dev/shm/backups" },
+    sftpNode: host.node,
+  } as const;
+  await expect(restic.createRepository(target, [])).rejects.toThrow("in memory");
+});
+
 test("a restore and a trial restore fail if the repository has lost the last backup, unless the user names an older one", async () => {
   const { snapshot } = await backUp();
   const [{ atMs } = expect.fail("no backup")] = await restic.listSnapshots(place);
@@ -397,7 +464,7 @@ test("a restore and a trial restore fail if the repository has lost the last bac
   await expect(restic.restore(target, "data", "latest")).rejects.toThrow(`--snapshot ${snapshot}`);
   expect(await restic.restore(target, "data", snapshot)).toBe(snapshot);
   // A restored coordinator may know only a backup that `keep` has removed since.
-  await restic.verify({ ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs - 1 } });
+  await restic.verify({ ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs - 1, mayBeOutdated: true } });
   await restic.verify({ ...place, lastBackup: { snapshot, atMs: atMs + 1 } });
 });
 
@@ -582,4 +649,96 @@ test.each([
 ])("a new backup repository is refused in a folder whose files get deleted: %s", async (path, reason) => {
   const repository = { kind: "directory", path } as const;
   await expect(restic.createRepository({ ...place, repository }, [])).rejects.toThrow(reason);
+});
+
+/** Makes a backup, and then adds a snapshot as another cluster would. Returns the target as the coordinator knows it. */
+async function targetWithForeignSnapshot(time: string): Promise<BackupTarget> {
+  const own = await backUp();
+  host.sh(`rm forgot; cp -a repo/${own.snapshot} repo/f0; date -u -d '${time}' +%FT%T.%NZ >repo/f0/time`);
+  return after(own);
+}
+
+test("a backup removes nothing if another cluster has written to the repository since the last one", async () => {
+  const target = await targetWithForeignSnapshot("now");
+  const outcome = await backUp([], target);
+  expect([outcome.foreignSnapshot?.id, hasForgotten()]).toEqual(["f0", false]);
+  expect(outcome.warnings.join()).toContain("another cluster");
+  const next = await backUp([], after(outcome));
+  expect(next.warnings).toEqual([]);
+});
+
+test("a backup of which the coordinator has never heard does not count as that of another cluster", async () => {
+  const { snapshot } = await backUp();
+  const target = { ...place, lastBackup: { snapshot, atMs: 0 } };
+  await backUp([], target);
+  expect((await backUp([], target)).warnings).toEqual([]);
+});
+
+test("the newer backup of another cluster is neither restored nor verified in place of the volume's own", async () => {
+  const target = await targetWithForeignSnapshot("1 hour");
+  const { lastBackup = expect.fail("no backup") } = target;
+  await expect(restic.restore(target, "data", "latest")).rejects.toThrow(`--snapshot ${lastBackup.snapshot}`);
+  await restic.verify(target);
+  expect(host.sh("cat restore-args")).toContain(lastBackup.snapshot);
+  const afterCoordinatorRestore = { ...target, lastBackup: { ...lastBackup, mayBeOutdated: true as const } };
+  expect(await restic.restore(afterCoordinatorRestore, "data", "latest")).toBe("f0");
+  host.sh(`rm -r repo/${lastBackup.snapshot}`);
+  await expect(restic.verify(target)).rejects.toThrow("is gone from the repository");
+});
+
+test("a restore is refused before its download if a container that davit does not manage uses the volume", async () => {
+  await backUp();
+  const client = localRestic(host, [{ id: "look", name: "look", state: "running", labels: {} }]);
+  await expect(client.restore(place, "data", "latest")).rejects.toThrow("davit does not manage that container");
+  expect(host.sh("ls volumes")).toBe("data");
+});
+
+test.each([
+  ["has failed", [{ error: { Err: 5 }, item: "_data/top" }]],
+  ["was never recorded", []],
+])("an emptied volume does not push out the full snapshot of a backup that %s", async (_, errors) => {
+  const target = after(await backUp());
+  host.sh(`head -c 20000 /dev/zero | tee ${DATA}/orders{1..20} >/dev/null`);
+  await backUp(errors, target).catch(() => undefined);
+  host.sh(`rm -f forgot ${DATA}/orders*`);
+  const outcome = await backUp([], target);
+  expect([outcome.largerSnapshot?.id, hasForgotten()]).toEqual(["00000001", false]);
+  expect(outcome.warnings.join()).toContain("much more data");
+  expect((await backUp([], after(outcome))).warnings).toEqual([]);
+});
+
+test.each([
+  ["an earlier", true],
+  ["no earlier", false],
+])(
+  "with %s backup, a full snapshot stays although the repository could not be listed for a while",
+  async (_, hasBackup) => {
+    let target = hasBackup ? after(await backUp()) : place;
+    host.sh(`head -c 20000 /dev/zero | tee ${DATA}/orders{1..20} >/dev/null`);
+    const unrecorded = await backUp([], target);
+    host.sh(`rm -f forgot ${DATA}/orders*; touch unlistable`);
+    for (let count = 0; count < 2; count++) target = after(await backUp([], target));
+    host.sh("rm unlistable");
+    const outcome = await backUp([], target);
+    expect([outcome.largerSnapshot?.id, outcome.foreignSnapshot]).toEqual([unrecorded.snapshot, undefined]);
+    expect(hasForgotten()).toBe(false);
+    expect((await backUp([], after(outcome))).warnings).toEqual([]);
+  },
+);
+
+test.each([
+  ["an earlier volume with its name", "v0", "00000000"],
+  ["the same volume", "v1", undefined],
+])("a failed backup of equal size is protected only if it has other data: %s", async (_, volumeId, keptId) => {
+  // The fake's backups report the number of files as their size, so a measurement must do the same.
+  host.program("restic", RESTIC.replace("du -sb repo/$last/_data | cut -f1", "find repo/$last/_data -type f | wc -l"));
+  await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }], { ...place, volumeId })).rejects.toThrow("top");
+  expect((await backUp()).largerSnapshot?.id).toBe(keptId);
+});
+
+test("the error for a wrong password names the ways out", async () => {
+  host.sh("printf earlier >password");
+  const advice = /wrong password.*Keep the repository.*take-over/s;
+  await expect(restic.listSnapshots(place)).rejects.toThrow(advice);
+  await expect(backUp()).rejects.toThrow(advice);
 });

@@ -6,18 +6,17 @@ import { expect, test } from "vitest";
 import { volumeBackupView } from "../../../src/api/volumes/volume-backups.ts";
 import { createSecretEncrypter } from "../../../src/auth/secret-values.ts";
 import { decrypt } from "../../../src/auth/encryption.ts";
+import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
 import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
 import { ensureDefaultPassword, PASSWORD_SECRET } from "../../../src/core/commands/volumes/backup-secrets.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
+import { createToken } from "../../../src/core/commands/tokens.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import {
-  completeTransfer,
-  cancelTransfer,
-  importVolume,
-  moveVolume,
-} from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { hasProtectedBackups } from "../../../src/core/commands/volumes/protected-backups.ts";
+import { backUpVolume, cancelRestore, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
+import { completeTransfer, cancelTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
+import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
 import { applyChanges, type State, type World } from "../../../src/core/model/world.ts";
@@ -50,6 +49,10 @@ class Scenario {
   keptIds: readonly string[] = [];
   listingError = "unable to open config file";
   restoredFrom: BackupTarget | undefined;
+  foreignSnapshot: Snapshot | undefined;
+  largerSnapshot: Snapshot | undefined;
+  download = Promise.resolve();
+  upload = Promise.resolve();
   readonly #fates: CallOutcome[];
   readonly context = controllerContext(this.clock, this.shop.world);
   #part: VolumeBackupController;
@@ -71,6 +74,7 @@ class Scenario {
       await new Promise(() => undefined);
     };
     const part = new VolumeBackupController(this.context, {
+      slots: new NodeSlots(),
       commandContext: () => commandContext(this.clock.nowMs()),
       decrypt: (encrypted) => decrypt(KEY, encrypted),
       onRestoreEnded: () => undefined,
@@ -103,11 +107,14 @@ class Scenario {
           this.hasAppliedRetention =
             this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
+          await this.upload;
           return {
             snapshot: this.snapshots.at(-1)?.id ?? "",
             bytes: this.volumeBytes,
             ...this.fileCounts,
             ...(secondPassword === undefined ? {} : { hasSecondPassword: true }),
+            ...(this.foreignSnapshot && { foreignSnapshot: this.foreignSnapshot }),
+            ...(this.largerSnapshot && { largerSnapshot: this.largerSnapshot }),
             addedBytes: 5,
             warnings: [],
             notes: [],
@@ -115,6 +122,7 @@ class Scenario {
         },
         restore: async (target) => {
           this.restoredFrom = target;
+          await this.download;
           await call("restore", target.secrets);
           return "aa";
         },
@@ -136,6 +144,11 @@ class Scenario {
 
   get record(): VolumeBackup {
     return [...this.shop.world.state.volumeBackup.values()][0] ?? expect.fail("no record");
+  }
+
+  get warnings(): readonly string[] | undefined {
+    const { state } = this.shop.world;
+    return volumeBackupView(state, state.volume.get(this.record.id) ?? expect.fail("no volume"))?.warnings;
   }
 
   /** Requests a backup and returns its error, or "" if it succeeds. */
@@ -338,7 +351,7 @@ test("after a volume has lost most of its data, no old backups of the volume are
   const backUp = async (bytes: number, options = {}): Promise<unknown> => {
     story.volumeBytes = bytes;
     await story.backUp(options);
-    return [story.hasAppliedRetention, story.record.lastBackup?.warnings?.join()];
+    return [story.hasAppliedRetention, story.warnings?.join()];
   };
   for (const bytes of [100, 60]) expect(await backUp(bytes)).toEqual([true, undefined]);
   for (const bytes of [5, 200]) expect(await backUp(bytes)).toEqual([false, expect.stringContaining("--snapshot a1")]);
@@ -359,10 +372,25 @@ test.each([
   for (const options of [{ force: true } as const, {}]) {
     await story.backUp(options);
     expect(story.hasAppliedRetention).toBe(false);
-    expect(story.record.lastBackup?.warnings).toEqual([expect.stringContaining("--snapshot a1")]);
+    expect(story.warnings).toEqual([expect.stringContaining("--snapshot a1")]);
   }
   await story.backUp({ force: true });
-  expect([story.hasAppliedRetention, story.record.lastBackup?.warnings]).toEqual([true, undefined]);
+  expect([story.hasAppliedRetention, story.warnings]).toEqual([true, undefined]);
+});
+
+test("the warning about a loss of data ends with the restore that it advises", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  keepOnlyLastBackup(story);
+  for (const bytes of [100, 5]) {
+    story.volumeBytes = bytes;
+    await story.backUp();
+  }
+  expect(story.warnings).toEqual([expect.stringContaining("--snapshot a0")]);
+  shop.run(restoreVolume({ ref: "data", snapshot: "00a0", worldOf, isConnected: () => true }));
+  await story.run();
+  finishTransfers(story);
+  expect(story.warnings).toBeUndefined();
 });
 
 test("after a volume has lost most of its data, a backup to a new repository or without `keep` does not re-enable the removal of old backups", async () => {
@@ -383,6 +411,18 @@ test("after a volume has lost most of its data, a backup to a new repository or 
   expect(story.hasAppliedRetention).toBe(false);
 });
 
+test("a `keep` that is added after a loss of data does not remove the backup from before that loss", async () => {
+  const story = new Scenario([]);
+  for (const bytes of [100, 5, 5]) {
+    story.volumeBytes = bytes;
+    await story.backUp();
+    expect(story.warnings).toBeUndefined();
+  }
+  keepOnlyLastBackup(story);
+  await story.backUp();
+  expect([story.hasAppliedRetention, story.warnings]).toEqual([false, [expect.stringContaining("--snapshot a0")]]);
+});
+
 function finishTransfers({ shop }: Scenario): void {
   for (const { id } of shop.world.state.volumeTransfer.values()) shop.run(completeTransfer(id));
 }
@@ -399,7 +439,7 @@ test("a volume restore clears the warning that the volume has lost most of its d
   finishTransfers(story);
   story.volumeBytes = 100;
   await story.backUp();
-  expect([story.record.lastBackup?.warnings, story.keptIds]).toEqual([undefined, ["a0", "a1"]]);
+  expect([story.warnings, story.keptIds]).toEqual([undefined, ["a0", "a1"]]);
 });
 
 const CHANGES_OF_DATA: Readonly<Record<string, (story: Scenario) => void>> = {
@@ -431,17 +471,50 @@ test.each(Object.keys(CHANGES_OF_DATA))(
   },
 );
 
-test("the retention policy still removes old backups after a volume move, and when davit 0.2.0 made the last backup", async () => {
+test("the retention policy still removes old backups after a volume move", async () => {
   const story = new Scenario([]);
   const { shop, worldOf } = story;
   keepOnlyLastBackup(story);
   await story.backUp();
-  const { origin: _origin, ...lastBackup } = story.record.lastBackup ?? expect.fail("no backup");
-  shop.world.state.volumeBackup.set(story.record.id, { ...story.record, lastBackup });
-  expect([await story.backUp(), story.keptIds]).toEqual(["", []]);
   shop.run(moveVolume({ ref: "data", node: shop.other, worldOf }));
   finishTransfers(story);
   expect([await story.backUp(), story.keptIds]).toEqual(["", []]);
+});
+
+test.each([false, true])(
+  "the backups of davit 0.2.0 are kept until the user agrees, because it did not record a change of the data (moved since: %s)",
+  async (isMoved) => {
+    const story = new Scenario([]);
+    const { shop, worldOf } = story;
+    keepOnlyLastBackup(story);
+    await story.backUp();
+    const { origin: _origin, ...lastBackup } = story.record.lastBackup ?? expect.fail("no backup");
+    shop.world.state.volumeBackup.set(story.record.id, { ...story.record, lastBackup });
+    if (isMoved) shop.run(moveVolume({ ref: "data", node: shop.other, worldOf }));
+    finishTransfers(story);
+    for (let count = 0; count < 2; count++) expect([await story.backUp(), story.keptIds]).toEqual(["", ["a0"]]);
+    expect(isProtected(story)).toBe(false);
+    expect([await story.backUp({ force: true }), story.keptIds]).toEqual(["", []]);
+  },
+);
+
+function isProtected({ shop: { world } }: Scenario): boolean {
+  return [...world.state.volume.values()].some((volume) => hasProtectedBackups(world.state, volume));
+}
+
+test("backups count as protected from the moment of a restore until the user lets them go", async () => {
+  const story = new Scenario([]);
+  keepOnlyLastBackup(story);
+  await story.backUp();
+  expect(isProtected(story)).toBe(false);
+  story.shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf: story.worldOf, isConnected: () => true }));
+  await story.run();
+  finishTransfers(story);
+  expect(isProtected(story)).toBe(true);
+  await story.backUp();
+  expect(isProtected(story)).toBe(true);
+  await story.backUp({ force: true });
+  expect(isProtected(story)).toBe(false);
 });
 
 test.each([
@@ -469,7 +542,7 @@ test("after nearly all files of a volume are rewritten, old backups are kept unt
   const backUp = async (unchangedFiles: number, options = {}): Promise<unknown> => {
     story.fileCounts = { files: 100, unchangedFiles };
     await story.backUp(options);
-    return [story.hasAppliedRetention, story.record.lastBackup?.warnings?.join()];
+    return [story.hasAppliedRetention, story.warnings?.join()];
   };
   for (const count of [0, 10]) expect(await backUp(count)).toEqual([true, undefined]);
   for (const count of [9, 100, 0])
@@ -488,7 +561,7 @@ test("the first backup of a restored volume removes no old backups if the volume
   story.volumeBytes = 1;
   expect(await story.backUp()).toBe("");
   expect(story.hasAppliedRetention).toBe(false);
-  expect(story.record.lastBackup?.warnings?.join()).toContain("--snapshot 01d");
+  expect(story.warnings?.join()).toContain("--snapshot 01d");
 });
 
 /** Sets the volume's repository as a deployment does, and returns the obstacles that are known a minute later. */
@@ -531,6 +604,18 @@ test("a failed check of a backup repository is cleared when the settings change 
   expect(await obstaclesAfterDeployment(story, "/bad")).toBe("");
 });
 
+test("a backup repository is checked again when the volume has changed its node", async () => {
+  const story = new Scenario([]);
+  story.listingError = "repository does not exist";
+  await story.backUp();
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toBe("");
+  story.repositories.clear();
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toBe("");
+  story.shop.run(moveVolume({ ref: "data", worldOf: story.worldOf }));
+  finishTransfers(story);
+  expect(await obstaclesAfterDeployment(story, "/mnt")).toMatch(/^\/mnt cannot be read.*NODE:\/mnt$/);
+});
+
 test("when a new volume's repository contains earlier backups, davit reports this soon after the deployment, until the user decides what to do", async () => {
   const story = volumeAfterMistake();
   story.repositories.add("/mnt");
@@ -564,11 +649,12 @@ test.each([
     );
     for (let round = 0; round < 2; round++) {
       await story.backUp();
-      expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{}, [expect.stringContaining("was restored")]]);
+      expect([story.keep, story.warnings]).toEqual([{}, [expect.stringContaining("was restored")]]);
     }
     await confirm(story);
+    expect(story.warnings).toBeUndefined();
     await story.backUp();
-    expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{ last: 1 }, undefined]);
+    expect([story.keep, story.warnings]).toEqual([{ last: 1 }, undefined]);
   },
 );
 
@@ -587,6 +673,7 @@ test("a volume's first backup to a node's folder fails if another volume's backu
   shop.run(deployStack(stackOf("wiki", [serviceOf("wiki", "db", { replicas: 1, volume: "pages" })])));
   shop.settle();
   story.repositories.clear();
+  story.listingError = "unable to open config file: Lstat: file does not exist";
   shop.run(backUpVolume({ ref: "pages", repository, worldOf }));
   await story.run();
   expect(story.context.events.at(-1)?.message).toContain("no longer has the backups of data");
@@ -619,4 +706,75 @@ test("a volume backup reports the other nodes that have separate data of the vol
   });
   await story.backUp();
   expect(context.events.at(-1)?.message).toContain("only the data on n1, not the separate data on n2");
+});
+
+test("cancelling a restore aborts its download, and a download that still completes replaces no data", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  await story.backUp();
+  const { promise, resolve } = Promise.withResolvers<void>();
+  story.download = promise;
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  expect([await story.run(), story.restoredFrom?.signal?.aborted]).toEqual([false, false]);
+  shop.run(cancelRestore("data"));
+  await story.run();
+  expect(story.restoredFrom?.signal?.aborted).toBe(true);
+  resolve();
+  await story.run();
+  expect([shop.world.state.volumeTransfer.size, story.record.lastFailures]).toEqual([0, undefined]);
+});
+
+test("later backups keep the backup of another cluster that one of them has found, and all older ones", async () => {
+  const story = new Scenario([]);
+  keepOnlyLastBackup(story);
+  await story.backUp();
+  story.foreignSnapshot = { id: "f0", atMs: story.clock.nowMs() - 1 };
+  story.snapshots.push(story.foreignSnapshot);
+  await story.backUp({ force: true });
+  story.foreignSnapshot = undefined;
+  await story.backUp();
+  expect(story.keptIds).toEqual(["a0", "f0"]);
+});
+
+test("the stacks of a confined token make four backups on a node at a time, and delay no other stack's", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  story.upload = promise;
+  shop.run(createToken({ name: "ci", role: "deployer", stack: "pr*", confined: true }));
+  for (const ref of [...shop.addVolumes(3, "pr1"), ...shop.addVolumes(3, "pr2"), "data"])
+    shop.run(backUpVolume({ ref, repository: "/mnt", force: true, worldOf }));
+  const runs = () => [...shop.world.state.volumeBackup.values()].flatMap(({ run }) => run ?? []);
+  await story.run();
+  expect(story.done.filter((step) => step === "backup")).toHaveLength(5);
+  expect(runs().filter(({ message }) => message === "n1 is busy with 4 other backups")).toHaveLength(2);
+  resolve();
+  for (let turn = 0; turn < 10; turn++) await story.clock.advance(70_000);
+  expect(runs()).toEqual([]);
+});
+
+test("a restore does not wait for backups that hang", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  await story.backUp();
+  story.upload = new Promise(() => undefined);
+  for (const ref of shop.addVolumes(17, "blog"))
+    shop.run(backUpVolume({ ref, repository: "/mnt", force: true, worldOf }));
+  await story.run();
+  expect(story.done.filter((step) => step === "backup")).toHaveLength(1 + 16);
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  await story.run();
+  expect(story.restoredFrom).toBeDefined();
+});
+
+test("a much larger snapshot that a backup has found stays until the user forces a backup", async () => {
+  const story = new Scenario([]);
+  await story.backUp();
+  story.largerSnapshot = story.snapshots[0];
+  await story.backUp();
+  story.largerSnapshot = undefined;
+  await story.backUp();
+  expect(story.keptIds).toEqual(["a0"]);
+  await story.backUp({ force: true });
+  expect(story.keptIds).toEqual([]);
 });

@@ -2,17 +2,22 @@
 // backoff.
 
 import { expect, test } from "vitest";
+import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
 import { VolumeDeletionController } from "../../../src/coordinator/volumes/volume-deletion-controller.ts";
 import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import { nextLineage } from "../../../src/core/model/data-history.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { StoredVolume } from "../../../src/core/protocol/volume-store-calls.ts";
+import { deleteVolume } from "../../../src/ssh/volumes/host-volumes.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock, settle } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
 const MINUTE_MS = 60_000;
+const UNCHANGED = { files: 30, olderFiles: 30, isChanged: false };
 
 /** Starts the controller with data of a removed volume on n1 and n2. `answer` supplies the result of each deletion. */
 function startDeletions(answer: (node: string) => boolean | Error) {
@@ -23,6 +28,8 @@ function startDeletions(answer: (node: string) => boolean | Error) {
   const tries: string[] = [];
   const context = controllerContext(clock, model);
   const deletions = new VolumeDeletionController(context, {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
     store: { list: async () => new Map() },
     deleteOnNode: async (id) => {
       tries.push(id);
@@ -75,6 +82,8 @@ test("a pending deletion of a volume's outdated copy is cancelled if the copy's 
   shop.world.reconnect(shop.dataNode);
   const context = controllerContext(new FakeClock(), shop.world);
   const deletions = new VolumeDeletionController(context, {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
     store: { list: async () => new Map() },
     deleteOnNode: () => expect.fail("the copy is deleted"),
   });
@@ -96,6 +105,8 @@ test("a pruned old copy is not deleted if its node returns after the volume has 
   shop.world.reconnect(shop.dataNode);
   const context = controllerContext(new FakeClock(), shop.world);
   const deletions = new VolumeDeletionController(context, {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
     store: { list: async () => new Map() },
     deleteOnNode: () => expect.fail("the copy is deleted"),
   });
@@ -110,6 +121,8 @@ async function runDeletions(model: WorldModel, stored: readonly StoredVolume[]) 
   const context = controllerContext(new FakeClock(), model);
   const deleted = new Set<string>();
   const controller = new VolumeDeletionController(context, {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
     store: { list: async () => new Map(stored.map((volume) => [volume.name, volume])) },
     deleteOnNode: async (_node, name, wasUsed) => wasUsed && deleted.add(name).size > 0,
   });
@@ -137,6 +150,39 @@ test.each(["data", "data.replaced-1"])(
   },
 );
 
+test.each([
+  ["deletes the old copy if the current data is unchanged", "first", false, true],
+  ["keeps the old copy if the current data is empty", "first", true, false],
+  ["keeps the old copy if the folder of the current data was replaced", "second", false, false],
+])("a prune that has waited for its node %s", async (_, dataId, isEmpty, isDeleted) => {
+  const shop = new Shop();
+  const { volumePin, nodeStatus } = shop.world.state;
+  const [pin = expect.fail("no pin"), status = expect.fail("no status")] = [shop.pin, nodeStatus.get(shop.other)];
+  const lineage = nextLineage("g1");
+  const reportedData = { nodeId: shop.dataNode, generation: "g1", dataId: "first" };
+  volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other], lineage, reportedData });
+  nodeStatus.set(shop.other, { ...status, lastSeenAtMs: 0 });
+  shop.run(removeStaleData("data"));
+  nodeStatus.set(shop.other, status);
+  const old = { name: "data", labels: {} };
+  const current: StoredVolume = {
+    ...old,
+    history: { volume: "data", role: "primary", dataId, lineage },
+    ...(isEmpty && { isEmpty }),
+  };
+  const deleted: string[] = [];
+  const controller = new VolumeDeletionController(controllerContext(new FakeClock(), shop.world), {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
+    store: { list: async ({ id }) => new Map([["data", id === shop.dataNode ? current : old]]) },
+    deleteOnNode: async (id) => deleted.push(id) > 0,
+  });
+  controller.start();
+  await settle();
+  controller.stop();
+  expect([deleted, shop.pin?.staleNodeIds]).toEqual(isDeleted ? [[shop.other], undefined] : [[], [shop.other]]);
+});
+
 test("a deletion that has waited for its host keeps a volume of that name which this cluster has not created", async () => {
   for (const creator of ["this cluster", "another cluster", "a user"]) {
     const { world, dataNode } = new Shop();
@@ -147,4 +193,112 @@ test("a deletion that has waited for its host keeps a volume of that name which 
     const { deleted } = await runDeletions(world, [{ name: "logs", ...marks }]);
     expect([deleted, world.state.volumeDeletion.size]).toEqual([creator === "this cluster" ? ["logs"] : [], 0]);
   }
+});
+
+test("a node deletes at most 16 volumes at a time", async () => {
+  const [clock, model] = [new FakeClock(), new WorldModel()];
+  const targets = [{ nodeId: model.node("n1"), isKnownToHaveData: true } as const];
+  for (let index = 0; index < 20; index++)
+    model.state.volumeDeletion.set(`v${index}`, { id: `v${index}`, targets, requestedAtMs: 0 });
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  let started = 0;
+  new VolumeDeletionController(controllerContext(clock, model), {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
+    store: { list: async () => new Map() },
+    deleteOnNode: () => {
+      started++;
+      return promise;
+    },
+  }).start();
+  await clock.advance(MINUTE_MS);
+  expect(started).toBe(16);
+  resolve(true);
+  for (let turn = 0; turn < 3; turn++) await clock.advance(MINUTE_MS);
+  expect(model.state.volumeDeletion.size).toBe(0);
+});
+
+test.each([
+  ["ends if a user's own container mounts the old copy", "look \n", true],
+  ["waits if only the container of an ended task mounts the old copy", "db task1\n", false],
+])("a prune %s", async (_, containers, isKept) => {
+  const shop = new Shop();
+  const { volumePin, volumeDeletion } = shop.world.state;
+  const pin = shop.pin ?? expect.fail("no pin");
+  volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other] });
+  shop.run(removeStaleData("data"));
+  const exec = async (argv: readonly string[]) => ({
+    exitCode: argv.includes("rm") ? 1 : 0,
+    stdout: argv.includes("ps") ? containers : "data c\n",
+    stderr: "",
+  });
+  const controller = new VolumeDeletionController(controllerContext(new FakeClock(), shop.world), {
+    slots: new NodeSlots(),
+    filesSince: async () => UNCHANGED,
+    store: { list: async () => new Map([["data", { name: "data", labels: {} }]]) },
+    deleteOnNode: (target, volume, wasUsed) => deleteVolume({ target, exec }, { volume, clusterId: "c", wasUsed }),
+  });
+  controller.start();
+  await settle();
+  controller.stop();
+  expect([volumeDeletion.size, shop.pin?.staleNodeIds]).toEqual(isKept ? [0, [shop.other]] : [1, undefined]);
+});
+
+test.each([
+  ["keeps the old copy if the volume was emptied and written again", { olderFiles: 1, isChanged: true }, false, false],
+  ["keeps an old copy that was written meanwhile", {}, true, false],
+  ["deletes the old copy if the volume is in ordinary use", { olderFiles: 25, isChanged: true }, false, true],
+  ["deletes the old copy if the volume is as small as the user saw it", { files: 1, olderFiles: 1 }, false, true],
+])("a waiting prune %s", async (_, current, isChanged, isDeleted) => {
+  const shop = new Shop();
+  const { volumePin, nodeStatus } = shop.world.state;
+  const [pin = expect.fail("no pin"), status = expect.fail("no status")] = [shop.pin, nodeStatus.get(shop.other)];
+  const third = shop.join("n3");
+  volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other, third] });
+  nodeStatus.set(shop.other, { ...status, lastSeenAtMs: 0 });
+  const requestedAtMs = shop.world.nowMs;
+  shop.run(removeStaleData("data", shop.other));
+  shop.world.nowMs += MINUTE_MS;
+  shop.run(removeStaleData("data", third));
+  nodeStatus.set(shop.other, status);
+  const deleted: string[] = [];
+  const controller = new VolumeDeletionController(controllerContext(new FakeClock(), shop.world), {
+    slots: new NodeSlots(),
+    filesSince: async ({ id }, _name, sinceMs) =>
+      sinceMs > requestedAtMs ? UNCHANGED : { ...UNCHANGED, ...(id === shop.dataNode ? current : { isChanged }) },
+    store: { list: async () => new Map([["data", { name: "data", labels: {} }]]) },
+    deleteOnNode: async (id) => deleted.push(id) > 0,
+  });
+  controller.start();
+  await settle();
+  controller.stop();
+  expect([deleted.includes(shop.other), shop.pin?.staleNodeIds]).toEqual([
+    isDeleted,
+    isDeleted ? undefined : [shop.other],
+  ]);
+});
+
+test.each([
+  ["keeps the volume if that container has written since", true],
+  ["goes on if that container has written nothing", false],
+])("a deletion of a whole volume that has waited for a user's container %s", async (_, isChanged) => {
+  const [clock, { world, dataNode }] = [new FakeClock(), new Shop()];
+  const targets = [{ nodeId: dataNode, isKnownToHaveData: true } as const];
+  world.state.volumeDeletion.set("logs", { id: "logs", stack: "shop", targets, requestedAtMs: 0 });
+  let tries = 0;
+  const controller = new VolumeDeletionController(controllerContext(clock, world), {
+    slots: new NodeSlots(),
+    filesSince: async () => ({ ...UNCHANGED, isChanged }),
+    store: { list: async () => new Map([["logs", { name: "logs", labels: {} }]]) },
+    deleteOnNode: async () => {
+      if (++tries === 1) throw new DavitError("conflict", "container look uses it");
+      return true;
+    },
+  });
+  controller.start();
+  await clock.advance(5 * MINUTE_MS);
+  controller.stop();
+  expect([tries, world.state.volumeDeletion.size, clusterOf(world.state).removedVolumesWithData]).toEqual(
+    isChanged ? [1, 0, [{ name: "logs", stack: "shop", nodeIds: [dataNode] }]] : [2, 0, undefined],
+  );
 });

@@ -8,12 +8,9 @@ import { removeService, scaleService } from "../../../src/core/commands/services
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import {
-  beginCutover,
-  completeTransfer,
-  importVolume,
-  moveVolume,
-} from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { beginCutover, completeTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
+import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { planVolumeReplicas } from "../../../src/core/commands/volumes/volume-replicas.ts";
 import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
@@ -28,6 +25,7 @@ import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { applyChanges, copyState, type MutableState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
+import { pendingRoleAssignments } from "../../../src/core/volume-history/pending-roles.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { reconcileVolumePin } from "../../../src/core/volume-history/reconcile-pin.ts";
 import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/last-backup.ts";
@@ -49,6 +47,18 @@ async function started(copy?: Volume["copy"]): Promise<HistoryCluster> {
 
 async function promote(cluster: HistoryCluster): Promise<void> {
   await cluster.run(promoteVolumeReplica("data", cluster.worldOf));
+}
+
+/** Promotes the copy on n2 and writes to it. Then restores a backup of the coordinator in which the task runs on n1. */
+async function restoredAfterPromotion(): Promise<HistoryCluster> {
+  const cluster = await started(COPY);
+  const backup = copyState(cluster.shop.world.state);
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  await cluster.write("on n2");
+  cluster.setReady("n1", true);
+  await cluster.restore(backup);
+  return cluster;
 }
 
 function problemsOf(cluster: HistoryCluster): readonly string[] {
@@ -150,13 +160,7 @@ test("when two copies of a volume were both written to, davit shows both, waits,
 });
 
 test("a conflict after a restore of the coordinator names the promoted copy, and shows when each copy was used", async () => {
-  const cluster = await started(COPY);
-  const backup = copyState(cluster.shop.world.state);
-  cluster.setReady("n1", false);
-  await promote(cluster);
-  await cluster.write("on n2");
-  cluster.setReady("n1", true);
-  await cluster.restore(backup);
+  const cluster = await restoredAfterPromotion();
   expect(cluster.view().hold?.reason).toContain("the other lacks. The volume last changed to the data on n2");
   // If a task ran on each node at the restore, the volume is pinned to both.
   const { staleUsedAtMs: _times, staleNodeIds = [], ...pin } = cluster.shop.pin ?? expect.fail("no pin");
@@ -168,14 +172,7 @@ test("a conflict after a restore of the coordinator names the promoted copy, and
 });
 
 test("a second copy that was promoted after the coordinator's backup is not listed as a second copy in a conflict", async () => {
-  const cluster = await started(COPY);
-  // This backup has the task on n1, which still runs after the restore.
-  const backup = copyState(cluster.shop.world.state);
-  cluster.setReady("n1", false);
-  await promote(cluster);
-  await cluster.write("on n2");
-  cluster.setReady("n1", true);
-  await cluster.restore(backup);
+  const cluster = await restoredAfterPromotion();
   expect(cluster.view()).toMatchObject({ hold: expect.anything(), oldOn: ["n2"] });
   expect(cluster.view().copy).toBeUndefined();
 });
@@ -477,6 +474,46 @@ test.each([
   },
 );
 
+test.each([
+  ["shop_db", [["data"], ["other"]], true],
+  ["shop_db", [["other"], ["data"]], false],
+  ["shop_db", [["data", "other"]], false],
+  ["shop_tool", [["other"]], false],
+])(
+  "a restore holds a service's volume only if its last task had another in its place (%s, %j)",
+  async (service, starts, isHeld) => {
+    const cluster = await started();
+    const backup = cluster.backUp();
+    const restore = { missing: [], uncheckedServices: ["shop_db"], uncheckedNodes: [] };
+    applyChanges(backup as MutableState, [{ op: "put", kind: "cluster", record: { ...clusterOf(backup), restore } }]);
+    cluster.disk("n1").put("other", ["a", "b"]);
+    const settings = { driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
+    for (const names of starts) {
+      await cluster.disk("n1").store.admitTask(
+        names.map((name) => ({ ...settings, name })),
+        service,
+      );
+      await cluster.wait();
+    }
+    await cluster.restore(backup);
+    expect(cluster.view().hold?.reason).toEqual(
+      isHeld ? expect.stringContaining("shop_db last ran with other") : undefined,
+    );
+  },
+);
+
+test("a volume that a service has left is held even if the restore's warnings were dismissed before its node answered", async () => {
+  const cluster = await started();
+  const backup = cluster.backUp();
+  cluster.disk("n1").put("other", ["a", "b"]);
+  const other = { name: "other", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
+  await cluster.disk("n1").store.admitTask([other], "shop_db");
+  await cluster.wait();
+  expect(clusterOf(backup).restore).toBeUndefined();
+  await cluster.restore(backup);
+  expect(cluster.view().hold?.reason).toContain("shop_db last ran with other");
+});
+
 test("a second copy from before an import is marked and not promoted automatically, and is renewed as soon as its node answers", async () => {
   const cluster = await started({ everyMs: 3_600_000, promoteMs: 3_600_000 });
   const { state } = cluster.shop.world;
@@ -497,6 +534,19 @@ test("a second copy from before an import is marked and not promoted automatical
     ["imported"],
     undefined,
   ]);
+});
+
+test("a second copy from before an import stays marked after a restore of the coordinator without the data's node", async () => {
+  const cluster = await started({ everyMs: 3_600_000 });
+  cluster.setReady("n2", false);
+  cluster.disk("n1").put(stagingName("incoming", asId(cluster.view().id)), ["imported"]);
+  await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
+  cluster.setReady("n1", false);
+  cluster.setReady("n2", true);
+  await cluster.restore(cluster.backUp());
+  await cluster.run(confirmDead({ ref: "n1", isConnected: false }));
+  expect(cluster.view().hold).toBeUndefined();
+  expect(cluster.view().copy).toMatchObject({ node: "n2", isOfEarlierData: true });
 });
 
 test.each([true, false])(
@@ -1053,7 +1103,7 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   expect([state.volumeTransfer.size, state.volumeBackup.get(id)]).toEqual([0, { id }]);
   expect(backupReadiness(cluster.worldOf(state), { id }, { ...run, kind: "backup" })).toEqual({
     kind: "wait",
-    reason: "the coordinator was restored, and n2 may have newer data",
+    reason: "the coordinator was restored, and n2 may have newer data (davit status says how to end the hold)",
   });
 });
 
@@ -1155,4 +1205,95 @@ test("a second promotion says that the data is available, and does not suggest g
     message: expect.stringContaining("its data is on n2, which answers") as unknown,
     hint: expect.not.stringContaining("forget") as unknown,
   });
+});
+
+test.each([
+  ["a promotion", promote],
+  [
+    "`forget`",
+    (cluster: HistoryCluster) => cluster.run(abandonVolumeData({ ref: "data", isConnected: (id) => id !== "n1" })),
+  ],
+])("after %s, a node that returns with its writes is a problem until the user decides", async (_title, giveUp) => {
+  const cluster = await started(COPY);
+  const isReported = (): boolean => problemsOf(cluster).join().includes("volume_old_copy_has_writes");
+  cluster.setReady("n1", false);
+  await cluster.write("cut off");
+  await giveUp(cluster);
+  expect(isReported()).toBe(false);
+  cluster.setReady("n1", true);
+  await cluster.wait();
+  expect(problemsOf(cluster).join()).toContain("davit volume export data --node n1");
+  await cluster.use("data", "n1");
+  expect(isReported()).toBe(false);
+});
+
+test("writes that a promotion has left behind are no problem once they are pruned", async () => {
+  const cluster = await started(COPY);
+  const since = cluster.view().copy?.at;
+  cluster.setReady("n1", false);
+  await cluster.wait();
+  await cluster.write("cut off");
+  await promote(cluster);
+  cluster.setReady("n1", true);
+  await cluster.wait();
+  expect(cluster.view().oldCopyWrites).toEqual([{ node: "n1", since, until: cluster.view().lastUsed?.[0]?.at }]);
+  await cluster.run(removeStaleData("data"));
+  expect(cluster.shop.pin?.givenUpOn).toBeUndefined();
+});
+
+test("a volume that Docker creates again while its node is told of a new generation gets no history", async () => {
+  const cluster = await started();
+  const [state, disk, nodeId] = [copyState(cluster.shop.world.state), cluster.disk("n1"), asId<"node">("n1")];
+  for (const pin of state.volumePin.values())
+    state.volumePin.set(pin.id, { ...pin, lineage: { generation: "next", supersedes: [] } });
+  const inventory = new Map((await disk.store.list()).map((volume) => [volume.name, volume]));
+  const [request = expect.fail("no role")] = pendingRoleAssignments(state, new Map([[nodeId, inventory]]), nodeId);
+  disk.entries.delete("data");
+  disk.put("data", [], {});
+  await expect(disk.store.assignRole(request)).rejects.toThrow("Docker has created another volume");
+});
+
+test("a coordinator that is restored from before a volume's deletion claims no cause, and offers to remove the volume", async () => {
+  const cluster = await started();
+  await cluster.run(removeService({ ref: "shop_db" }));
+  const backup = cluster.backUp();
+  cluster.disk("n1").entries.delete("data");
+  await cluster.restore(backup);
+  expect(volumeProblems(cluster.view(), () => 0)).toMatchObject([
+    { reason: expect.stringContaining("no record of why"), remedy: expect.stringContaining("davit volume rm data") },
+  ]);
+});
+
+/** The backup has the data on n1 and its copy on n2. It has since moved to n3, which is confirmed dead after the restore. */
+async function restoredWithoutNewestNode(): Promise<HistoryCluster> {
+  const cluster = await started(COPY);
+  cluster.shop.join("n3");
+  const backup = cluster.backUp();
+  await cluster.move("n3");
+  await cluster.write("b");
+  await cluster.wait(RENEWAL_TURN_MS);
+  cluster.setReady("n3", false);
+  await cluster.restore(backup);
+  await cluster.run(confirmDead({ ref: "n3", isConnected: false }));
+  return cluster;
+}
+
+test("a volume that is on hold after a restore shows the real age of its second copy", async () => {
+  const cluster = await restoredWithoutNewestNode();
+  const [stored] = await cluster.disk("n2").store.list();
+  expect(cluster.view().hold?.reason).toBe("newer data may be on n3");
+  expect(Date.parse(cluster.view().copy?.at ?? "")).toBe(stored?.history?.usedAtMs);
+});
+
+test("a node that returns with data which the restored coordinator has not seen gets no second copy, and a warning", async () => {
+  const cluster = await restoredWithoutNewestNode();
+  const { world } = cluster.shop;
+  await cluster.use("data", "n1");
+  await cluster.write("c");
+  await cluster.run(updateNode({ ref: "n3", patch: { availability: "active" } }));
+  cluster.setReady("n3", true);
+  expect(planVolumeReplicas(world.world(), world.nowMs).map(({ kind }) => kind)).not.toContain("volumeReplica");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.disk("n3").writesOf("data")).toEqual(["a", "b"]);
+  expect(cluster.view().oldCopyWrites).toMatchObject([{ node: "n3" }]);
 });

@@ -2,6 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
 import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
 import { dataOriginOf, hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
@@ -28,6 +29,7 @@ class Scenario {
   stops = 0;
   readonly placedAtMs: number[] = [];
   hasStagedData = false;
+  copying = Promise.resolve();
   recordedSnapshots = async (): Promise<readonly string[]> => [];
   failing: { check?: Error; copy?: Error; place?: Error } = {};
   readonly #fates: CallOutcome[];
@@ -54,6 +56,7 @@ class Scenario {
       await new Promise(() => undefined);
     };
     const part = new VolumeTransferController(this.context, {
+      slots: new NodeSlots(),
       client: {
         checkMove: async () => {
           if (this.failing.check !== undefined) throw this.failing.check;
@@ -62,6 +65,7 @@ class Scenario {
           this.hasStagedData = true;
           if (this.failing.copy !== undefined) throw this.failing.copy;
           await call(isLast ? "copy last" : "copy");
+          await this.copying;
         },
         discardStaging: async () => void (this.hasStagedData = false),
         cleanUpSource: async () => undefined,
@@ -205,4 +209,29 @@ test.each([
   }
   expect(shop.pin?.nodeIds).toEqual([shop.other]);
   expect(hasSameOriginAsLastBackup(state, id, shop.other)).toBe(isSameData);
+});
+
+test("an import locks its volume only after a container of `davit run` has ended", async () => {
+  const story = new Scenario([]);
+  const { service, volumeTransfer } = story.shop.world.state;
+  const [db = expect.fail("no service")] = service.values();
+  service.set(db.id, { ...db, oneOffSourceId: db.id });
+  story.shop.run(importVolume({ ref: "data", worldOf: story.worldOf }));
+  story.context.notify();
+  await story.clock.advance(70_000);
+  expect([...volumeTransfer.values()].map(({ isLocked }) => isLocked)).toEqual([undefined]);
+  service.set(db.id, db);
+  expect([await story.run(), story.done, story.stops]).toEqual([true, ["place"], 1]);
+});
+
+test("at most 16 moves copy from one node at a time", async () => {
+  const story = new Scenario([]);
+  const { promise, resolve } = Promise.withResolvers<void>();
+  story.copying = promise;
+  for (const ref of story.shop.addVolumes(20)) story.shop.run(moveVolume({ ref, worldOf: story.worldOf }));
+  story.context.notify();
+  await story.clock.advance(70_000);
+  expect(story.done).toHaveLength(16);
+  resolve();
+  expect(await story.run()).toBe(true);
 });

@@ -6,7 +6,7 @@ import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeNode } from "../../../src/core/commands/nodes.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
+import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
@@ -61,6 +61,18 @@ export class Shop {
     this.world.run(4_000);
     applyChanges(this.world.state, recordCreatedVolumes(this.world.state));
     this.world.run(1_000);
+  }
+
+  /** Adds unused volumes with data on the database's node, and returns their names. */
+  addVolumes(count: number, stack = "shop"): readonly string[] {
+    const { volume, volumePin } = this.world.state;
+    const [data = expect.fail("no volume")] = volume.values();
+    return Array.from({ length: count }, (_, index) => {
+      const id = asId<"volume">(`${stack}_${index}`);
+      volume.set(id, { ...data, id, name: id, stack });
+      volumePin.set(id, { id, nodeIds: [this.dataNode], createdOnNodeIds: [this.dataNode] });
+      return id;
+    });
   }
 
   remove(id: NodeId, deleted: readonly string[] = []): readonly string[] {

@@ -14,6 +14,7 @@ import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { applyChanges, emptyState, type MutableState } from "../../../src/core/model/world.ts";
 
 const DAY = 86_400_000;
+const failure = (text: string) => ({ full: text, brief: text });
 const NOW = 1_800_000_000_000;
 const half = (): number => 0.5;
 
@@ -76,22 +77,22 @@ describe("certificate plan", () => {
   test("a failed certificate request is retried after the delay that the server asks for, but after one week at most", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, recordCertificateFailure(state, need, "too many", NOW, 2 * DAY).changes);
+    applyChanges(state, recordCertificateFailure(state, need, failure("too many"), NOW, 2 * DAY).changes);
     expect(planCertificates(state, NOW, half).nextCheckAtMs).toBe(NOW + 2 * DAY);
-    applyChanges(state, recordCertificateFailure(state, need, "too many", NOW, 99 * DAY).changes);
+    applyChanges(state, recordCertificateFailure(state, need, failure("too many"), NOW, 99 * DAY).changes);
     expect(planCertificates(state, NOW, half).nextCheckAtMs).toBe(NOW + 7 * DAY);
   });
 
   test("failed certificate requests back off and keep the current certificate, and a manual renewal skips the backoff", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, recordCertificateFailure(state, need, "no such name", NOW).changes);
+    applyChanges(state, recordCertificateFailure(state, need, failure("no such name"), NOW).changes);
     expect(planCertificates(state, NOW + 59_000, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
     expect(planCertificates(state, NOW + 60_000, half).toObtain).toEqual([need]);
     expect([1, 2, 9].map((failures) => retryDelayMs(failures) / 60_000)).toEqual([1, 5, 240]);
     applyChanges(state, recordIssuedCertificate(state, need, encrypted(NOW, 90)).changes);
     applyChanges(state, recordChallenge(state, need, { token: "t", keyAuthorization: "t.x" }).changes);
-    applyChanges(state, recordCertificateFailure(state, need, "no", NOW).changes);
+    applyChanges(state, recordCertificateFailure(state, need, failure("no"), NOW).changes);
     const record = state.certificate.get("shop.example.com");
     expect(record).toMatchObject({ encryptedPem: "v1.x", failures: 1, lastError: "no" });
     expect(record?.challenges).toBeUndefined();
@@ -107,7 +108,7 @@ describe("certificate plan", () => {
     );
     const need = { name: "shop.example.com", source: "acme" } as const;
     expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
-    applyChanges(state, recordCertificateFailure(state, need, "no", NOW).changes);
+    applyChanges(state, recordCertificateFailure(state, need, failure("no"), NOW).changes);
     expect(state.certificate.get("shop.example.com")).toMatchObject({ source: "internal", encryptedPem: "v1.x" });
     expect(planCertificates(state, NOW, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
   });

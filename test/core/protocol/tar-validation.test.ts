@@ -95,3 +95,13 @@ test("a tar archive with a path that leads to a parent folder is rejected, becau
   await expect(contentsOf(tarOf("mkdir a; touch b", "-P -C a ../b"))).rejects.toThrow(`a path with '..': "../b"`);
   expect(await contentsOf(tarOf("touch ..b c..", "..b c.."))).toEqual({ files: 2 });
 });
+
+test.each(["gnu", "posix"])("a hard link whose target is missing is found in a %s tar archive", async (format) => {
+  const check = (archive: Uint8Array): Promise<unknown> =>
+    Array.fromAsync(validateTarStream("import data", inPieces(archive, [700]), undefined, { checksHardLinks: true }));
+  for (const name of ["a", "é".repeat(90)]) {
+    const [files, words] = [`echo 1 > ${name}; ln ${name} link`, `--format=${format} ./${name} link`];
+    await check(tarOf(files, words));
+    await expect(check(tarOf(files, `${words} | tar --delete ./${name}`))).rejects.toThrow("lacks the target");
+  }
+});

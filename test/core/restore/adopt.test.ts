@@ -41,6 +41,25 @@ describe("a coordinator that starts from a backup", () => {
     expect({ changes, notes }).toEqual({ changes: [], notes: [] });
   });
 
+  test("a restored coordinator keeps a newer task until the node of the older one has said whether that still runs", () => {
+    const now = clusterOf(2);
+    now.deploy("db", REPLICATED(1), template());
+    now.run(20_000);
+    const { id, nodeId = asId<"node">("") } = now.running("db")[0] ?? expect.fail("no task");
+    const backup = copyState(now.state);
+    now.lose(nodeId);
+    now.run(120_000);
+    const { world } = restored(now, backup, [nodeId]);
+    world.presence.set(nodeId, "silent");
+    world.planUntilIdle();
+    expect(world.live("db")).toHaveLength(2);
+    world.state.taskStatus.set(id, { id, state: "ready", stateAtMs: 0, attempt: 2, reason: "", exhausted: false });
+    world.presence.set(nodeId, "ready");
+    world.planUntilIdle();
+    expect(world.live("db").map((task) => task.nodeId === nodeId)).toEqual([false]);
+    expect(world.plan()).toEqual([]);
+  });
+
   test("a restored coordinator takes the routes from the main site, even if most nodes are edge nodes", () => {
     const now = clusterOf(1);
     for (const name of ["pi1", "pi2"]) now.edgeNode(name, name);
@@ -85,6 +104,24 @@ describe("a coordinator that starts from a backup", () => {
     applyChanges(backup, restored(now, backup, ["n1"]).changes);
     expect(mergeStatus(backup.taskStatus.get(id), report)).toEqual(report);
   });
+
+  test.each([
+    ["attempt", { attempt: 3, state: "ready" }],
+    ["state", { state: "failed" }],
+  ] as const)(
+    "a restored coordinator accepts the reports of a node that has answered, although the backup has a later %s of the task",
+    (_, later) => {
+      const now = clusterOf(1);
+      now.deploy("web", REPLICATED(1), template());
+      now.run(20_000);
+      const [{ id } = expect.fail("no task")] = now.running("web");
+      const report = now.state.taskStatus.get(id) ?? expect.fail("no status");
+      const backup = copyState(now.state);
+      backup.taskStatus.set(id, { ...report, ...later });
+      applyChanges(backup, restored(now, backup).changes);
+      expect(mergeStatus(backup.taskStatus.get(id), report)).toEqual(report);
+    },
+  );
 
   test.each([
     ["was still waiting for a node", { nodeId: undefined, address: undefined }],

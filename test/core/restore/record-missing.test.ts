@@ -2,32 +2,31 @@
 
 import { describe, expect, test } from "vitest";
 import type { IncomingSecret } from "../../../src/core/commands/checks/check-secrets.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
 import { addImage, imageReferencesToKeep, removeImage } from "../../../src/core/commands/images.ts";
 import { dismissRestoreWarnings, recordReplacedCoordinator } from "../../../src/core/commands/restore.ts";
 import { putSecret } from "../../../src/core/commands/secrets.ts";
 import { removeService, rollbackService, updateService } from "../../../src/core/commands/services.ts";
 import { deployPartOfStack, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { confine } from "../../../src/core/confinement/confine.ts";
+import { missingImageGrants } from "../../../src/core/confinement/missing-grants.ts";
+import { StackScope } from "../../../src/core/confinement/stack-scope.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
-import { restoreProblems } from "../../../src/core/problems/restore.ts";
-import { adoptRunningTasks } from "../../../src/core/restore/adopt.ts";
-import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
-import { recordUnadoptedItems } from "../../../src/core/restore/record-missing.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { networkOf, serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, type WorldModel } from "../../fakes/world-model.ts";
-import { clusterOf as modelOf, reportsOf, runningIds, startedWith } from "./restored-world.ts";
+import {
+  apply,
+  clusterOf as modelOf,
+  lacking,
+  problemsOf,
+  publishing,
+  reportsOf,
+  restore,
+  runningIds,
+} from "./restored-world.ts";
 
 const ROUTE = { host: "shop.test", path: "/", port: 80, tls: "off" } as const;
-
-function apply<Result>(world: WorldModel, command: Command<Result>): Result {
-  const { changes, result } = command(world.state, commandContext(world.nowMs, `${world.nowMs}`));
-  applyChanges(world.state, changes);
-  world.run(30_000);
-  return result;
-}
 
 /** Deploys a stack, and lets the tasks of its jobs succeed. */
 function deploy(world: WorldModel, ...services: readonly ServiceSpec[]): void {
@@ -42,30 +41,6 @@ function deploy(world: WorldModel, ...services: readonly ServiceSpec[]): void {
 function push(world: WorldModel, name: string, digit: string, stack?: string): string {
   const config = { digest: `sha256:${digit.repeat(64)}`, sizeBytes: 1 };
   return apply(world, addImage({ name, stack }, { config, layers: [], platform: "linux/amd64" })).reference;
-}
-
-function restore(now: WorldModel, backup: State, silent: readonly string[] = []): ReturnType<typeof startedWith> {
-  const reports = reportsOf(now.state, silent);
-  const adoption = blockVolumesUntilReported(
-    backup,
-    reports,
-    adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")),
-  );
-  return startedWith(
-    now,
-    backup,
-    recordUnadoptedItems(backup, reports, adoption, { backupTime: "2026-01-31T00:00:00Z" }),
-  );
-}
-
-function problemsOf({ state }: WorldModel): ReturnType<typeof restoreProblems> {
-  return restoreProblems(clusterOf(state), "n1", [...state.service.keys()]);
-}
-
-function lacking(world: WorldModel): readonly string[] {
-  return problemsOf(world)
-    .filter(({ kind }) => kind === "coordinator_lacks_changes")
-    .map(({ summary, reason }) => `${summary}: ${reason}`);
 }
 
 const web = (image = "web:v1", stack = "shop"): ServiceSpec => serviceOf(stack, "web", { image });
@@ -317,6 +292,151 @@ describe("pushed images after a restore", () => {
     const { world } = restore(now, backup);
     deploy(world, web("app:1"));
     expect(runningIds(world)).toEqual(runningIds(now));
+  });
+});
+
+describe("confined tokens after a restore", () => {
+  function withConfinedShop(): WorldModel {
+    const now = modelOf(2);
+    now.state.userToken.set("ci", { id: "ci", stack: "shop", role: "deployer", confined: true } as never);
+    return now;
+  }
+
+  test.each(["shared", "registry's"])(
+    "a confined stack's newer image leaves the %s image of that name to others",
+    (kind) => {
+      const now = withConfinedShop();
+      if (kind === "shared") push(now, "app:1", "a");
+      deploy(now, web("app:1", "blog"));
+      const backup = copyState(now.state);
+      const reference = push(now, "app:1", "b", "shop");
+      deploy(now, web("app:1"));
+      const { world } = restore(now, backup);
+      for (const stack of ["blog", "shop"]) deploy(world, web("app:1", stack));
+      expect(runningIds(world)).toEqual(runningIds(now));
+      expect(problemsOf(world)[0]?.remedy).toContain("davit image push app:1 --stack shop");
+      expect(missingImageGrants(world.state, "shop", reference)).toEqual([]);
+      push(world, "app:1", "b", "shop");
+      expect(lacking(world)).toEqual([]);
+    },
+  );
+
+  function deployAsToken(world: WorldModel, spec: ServiceSpec): void {
+    apply(world, confine({ token: "ci", pattern: "shop" }, deployStack(stackOf("shop", [spec]))));
+  }
+
+  test.each([
+    ["app:1", "shared"],
+    ["app:1", "blog's"],
+    ["registry.test:5000/app:1", "registry's"],
+  ])("a stack's newer image %s that no task runs leaves the %s image of that name alone", (name, kind) => {
+    const now = withConfinedShop();
+    if (kind !== "registry's") push(now, name, "a", kind === "shared" ? undefined : "blog");
+    deploy(now, web(name, "blog"));
+    const backup = copyState(now.state);
+    const reference = push(now, name, "b", "shop");
+    const { world } = restore(now, backup);
+    deploy(world, web(name, "blog"));
+    expect(runningIds(world)).toEqual(runningIds(now));
+    expect(clusterOf(world.state).restore?.missing).toEqual([{ kind: "image", name, stack: "shop", reference }]);
+    expect(() => deploy(world, web(name))).toThrow(
+      expect.objectContaining({ hint: expect.stringContaining(`${name} --stack shop`) }),
+    );
+  });
+
+  test("a stack that pushes the content of an earlier shared image does not untag the current one", () => {
+    const now = withConfinedShop();
+    for (const digit of ["a", "b"]) push(now, "app:1", digit);
+    const backup = copyState(now.state);
+    push(now, "app:1", "a", "shop");
+    deploy(now, web("app:1"));
+    expect(restore(now, backup).world.state.image).toEqual(backup.image);
+  });
+
+  test.each(["blog", undefined])(
+    "a stack gets no right to a lost image of the stack %s by having one of that name",
+    (stack) => {
+      const now = withConfinedShop();
+      push(now, "app:1", "a", "shop");
+      const backup = copyState(now.state);
+      const reference = push(now, "app:1", "b", stack);
+      expect(new StackScope(restore(now, backup).world.state, "shop").ownsImage(reference)).toBe(false);
+    },
+  );
+
+  test("if older agents cannot say whose a lost image is, the token is told to push it again", () => {
+    const now = withConfinedShop();
+    const backup = copyState(now.state);
+    push(now, "app:1", "a", "shop");
+    deploy(now, web("app:1"));
+    const reports = new Map([...reportsOf(now.state)].map(([id, { imagePushes: _pushes, ...report }]) => [id, report]));
+    const { world } = restore(now, backup, [], reports);
+    const hint = "push the same image with davit image push --stack shop IMAGE";
+    expect(() => deployAsToken(world, web("app:1"))).toThrow(expect.objectContaining({ hint }));
+    push(world, "app:1", "a", "shop");
+    deployAsToken(world, web("app:1"));
+    expect(runningIds(world)).toEqual(runningIds(now));
+  });
+
+  test("a token's push does not stand in for a lost image that may be another stack's", () => {
+    const now = withConfinedShop();
+    const backup = copyState(now.state);
+    const reference = push(now, "app:1", "a", "blog");
+    deploy(now, web("app:1", "blog"));
+    const { world } = restore(now, backup);
+    const config = { digest: `sha256:${"b".repeat(64)}`, sizeBytes: 1 };
+    const command = addImage({ name: "app:1", stack: "shop" }, { config, layers: [], platform: "linux/amd64" });
+    apply(world, (state, context) => command(state, { ...context, isConfined: true }));
+    expect(clusterOf(world.state).restore?.missing).toMatchObject([{ reference }]);
+  });
+
+  test.each(["missing", "outdated"])(
+    "wide grants do not cover the host name and port of another stack's %s service",
+    (kind) => {
+      const now = withConfinedShop();
+      const stackGrants = [{ stack: "shop", grants: ["host=*.apps.test", "port=8000-8009"] }];
+      applyChanges(now.state, [{ op: "put", kind: "cluster", record: { ...clusterOf(now.state), stackGrants } }]);
+      const idle = serviceOf("blog", "web", { replicas: 0 });
+      if (kind === "outdated") deploy(now, idle);
+      const backup = copyState(now.state);
+      const ingress = [{ ...ROUTE, host: "blog.apps.test" }];
+      const lost = { ...publishing(idle, 8000), ingress };
+      deploy(now, lost);
+      const { world } = restore(now, backup);
+      for (const spec of [{ ...web(), ingress }, publishing(web(), 8000), publishing(web(), 8000, 8009, "host")])
+        expect(() => deployAsToken(world, spec)).toThrow("also used outside the stack");
+      expect(new StackScope(world.state, "blog").isServedOutside("blog.apps.test")).toBe(false);
+      deployAsToken(world, publishing(web(), 8000, 8009));
+      deploy(world, lost);
+      expect(lacking(world)).toEqual([]);
+    },
+  );
+
+  test("the network of another stack's missing service is taken, unless the stack has created it", () => {
+    const now = withConfinedShop();
+    const backup = copyState(now.state);
+    for (const [stack, names] of [
+      ["shop", ["front"]],
+      ["blog", ["front", "back"]],
+    ] as const) {
+      const specs = names.map((name) => ({ ...networkOf("shop", name), stack, external: stack === "blog" }));
+      const networks = specs.map(({ name }) => ({ network: name, aliases: [] }));
+      apply(
+        now,
+        deployStack(stackOf(stack, [serviceOf(stack, "web", { replicas: 0, template: { networks } })], specs)),
+      );
+    }
+    const scope = new StackScope(restore(now, backup).world.state, "shop");
+    expect(["shop_front", "shop_back"].map((name) => scope.owns("network", name))).toEqual([true, false]);
+    expect([scope.isTaken("network", "shop_back"), scope.isTaken("service", "blog_web")]).toEqual([true, true]);
+  });
+
+  test("the names of a stack that the backup lacks are not free for a stack with a shorter name", () => {
+    const now = withConfinedShop();
+    const backup = copyState(now.state);
+    deploy(now, { ...yearlyJob("report"), name: "shop_c_report", stack: "shop_c" });
+    const scope = new StackScope(restore(now, backup).world.state, "shop");
+    expect(["shop_c_report", "shop_d_report"].map((name) => scope.owns("service", name))).toEqual([false, true]);
   });
 });
 

@@ -1,12 +1,20 @@
 // Builds the reports of a modelled cluster's nodes, and a second cluster whose coordinator starts from a backup.
 
 import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
+import type { Command } from "../../../src/core/commands/command.ts";
 import { imageReferencesToKeep } from "../../../src/core/commands/images.ts";
+import { clusterOf as clusterRecordOf } from "../../../src/core/facts/nodes.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
+import { pushOf } from "../../../src/core/model/image.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
+import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
+import { restoreProblems } from "../../../src/core/problems/restore.ts";
 import { adoptRunningTasks, type Adoption } from "../../../src/core/restore/adopt.ts";
+import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
+import { recordUnadoptedItems } from "../../../src/core/restore/record-missing.ts";
+import { buildMissingServiceSections } from "../../../src/core/routes/missing-service-routes.ts";
 import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
 import { buildDashboardSection, buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
 import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
@@ -31,6 +39,7 @@ export function reportsOf(state: State, silent: readonly string[] = []): Readonl
     ].filter((section) => section !== undefined),
     ...(mesh === undefined ? [] : [mesh]),
     ...[...state.network.values()].map(buildNetworkSection),
+    ...buildMissingServiceSections(state),
     ...[...state.service.values()].flatMap(
       ({ id }) =>
         buildServiceSection(
@@ -53,6 +62,7 @@ export function reportsOf(state: State, silent: readonly string[] = []): Readonl
         routes: routes.filter((section) => shareOf?.(section) !== "none"),
         stateBackups: [],
         images: [...imageReferencesToKeep(state)],
+        imagePushes: [...state.image.values()].map(pushOf),
       };
       return [id, { ...report, tasks: own.map((task) => taskAssignment(state, task)) }];
     }),
@@ -92,4 +102,50 @@ export function runningIds(world: WorldModel): readonly string[] {
     .filter(({ id, desired }) => desired === "running" && world.state.taskStatus.get(id)?.state === "running")
     .map(({ id }) => id)
     .sort();
+}
+
+export function apply<Result>(world: WorldModel, command: Command<Result>): Result {
+  const { changes, result } = command(world.state, commandContext(world.nowMs, `${world.nowMs}`));
+  applyChanges(world.state, changes);
+  world.run(30_000);
+  return result;
+}
+
+/** Like `restored`, but also puts volumes on hold and records what is missing. */
+export function restore(
+  now: WorldModel,
+  backup: State,
+  silent: readonly string[] = [],
+  reports = reportsOf(now.state, silent),
+): ReturnType<typeof startedWith> {
+  const adoption = blockVolumesUntilReported(
+    backup,
+    reports,
+    adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")),
+  );
+  return startedWith(
+    now,
+    backup,
+    recordUnadoptedItems(backup, reports, adoption, { backupTime: "2026-01-31T00:00:00Z" }),
+  );
+}
+
+export function publishing(
+  spec: ServiceSpec,
+  from: number,
+  to = from,
+  mode: "ingress" | "host" = "ingress",
+): ServiceSpec {
+  const ports = [{ published: { from, to }, target: 80, protocol: "tcp", mode }] as const;
+  return { ...spec, template: { ...spec.template, ports } };
+}
+
+export function problemsOf({ state }: WorldModel): ReturnType<typeof restoreProblems> {
+  return restoreProblems(clusterRecordOf(state), "n1", [...state.service.keys()]);
+}
+
+export function lacking(world: WorldModel): readonly string[] {
+  return problemsOf(world)
+    .filter(({ kind }) => kind === "coordinator_lacks_changes")
+    .map(({ summary, reason }) => `${summary}: ${reason}`);
 }

@@ -239,7 +239,7 @@ test("a token's hook does not run with an admin's bind mount: docker stack deplo
   await token(`deploy ${fileOf({ services: { web: { image: IMAGE, post_start: [hook] } } })}`);
   const project = { version: "3.8", services: { web: { image: IMAGE, volumes: ["/srv/private:/private:ro"] } } };
   const refusal = await refusalOf(admin(`docker stack deploy ${fileOf(project, "--compose-file")} shop`));
-  expect(refusal).toContain("it would keep what a confined token has deployed");
+  expect(refusal).toContain("it would keep what a confined token may have deployed");
   expect(await containersWithBind()).toBe(0);
   await admin(`deploy ${fileOf(project)}`);
   expect(await containersWithBind()).toBe(1);

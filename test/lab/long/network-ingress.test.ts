@@ -221,12 +221,10 @@ describe("route options", () => {
     await sockets.stop();
     expect(sockets.endedSockets).toEqual([]);
     await cluster.coordinator.must(["service", "maintenance", "on", "opts_web"]);
-    await waitUntil("maintenance is on everywhere", 10_000, async () => {
-      const codes = await Promise.all(
-        cluster.nodes.map((node) => curl(node, "http://opts.test/", "-o", "/dev/null", "-w", "%{http_code}")),
-      );
-      return codes.every((code) => code === "503");
-    });
+    const codes = await Promise.all(
+      cluster.nodes.map((node) => curl(node, "http://opts.test/", "-o", "/dev/null", "-w", "%{http_code}")),
+    );
+    expect(codes).toEqual(cluster.nodes.map(() => "503"));
     await cluster.coordinator.must(["service", "maintenance", "off", "opts_web"]);
     await until200("n3", "http://opts.test/");
     await stack.remove();

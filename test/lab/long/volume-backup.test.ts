@@ -215,6 +215,16 @@ test("when an accidentally removed stack is redeployed, its backups on SFTP and 
   await coordinator.must(["stack", "rm", "far", "--volumes"]);
 }, 400_000);
 
+test("a backup to a folder in memory is refused if the SFTP server is a node", async () => {
+  const backup = { repository: `sftp:ann@${lab.ip(other)}:/dev/shm/backups`, ssh_key: "ann_key" };
+  const app = { image: stack.image("v1"), volumes: ["a:/a"], stop_grace_period: "0s" };
+  const stdin = JSON.stringify({ services: { app }, volumes: { a: { "x-davit": { backup } } } });
+  const { coordinator } = cluster;
+  expect((await coordinator.cli(["deploy", "-f", "-", "--name", "near"], { stdin })).stderr).toContain("is in memory");
+  expect((await coordinator.cli(["volume", "backup", "near_a"])).stderr).toContain("in memory (tmpfs)");
+  await coordinator.must(["stack", "rm", "near", "--volumes"]);
+});
+
 test("following the documentation's Compose file and commands restores rows that were deleted from a PostgreSQL database", async () => {
   const { coordinator } = cluster;
   const manual = readFileSync(new URL("../../../docs/volume-backups.md", import.meta.url), "utf8");

@@ -40,6 +40,28 @@ async function copiedSince(volume: string, since = ""): Promise<VolumeView> {
   return await inspect(volume);
 }
 
+test("a service goes on after the pause for its second copy, although commands start in its container all the time", async () => {
+  const busy = new LabStack(cluster, "busy");
+  const command = ["sh", "-c", WRITER.replaceAll("$", "$$$$")];
+  const db = { image: busy.image("v1"), command, volumes: ["data:/data"], stop_grace_period: "1s" };
+  await busy.mustDeploy({ db }, { data: {} });
+  const [node = ""] = (await inspect("busy_data")).nodes;
+  const container = (await lab.on(node, "docker ps -q --filter label=davit.service=busy_db")).trim();
+  const startCommands = `seq 3000 | xargs -P 3 -n 1 docker exec ${container} true`;
+  await lab.on(node, `systemd-run --unit=commands sh -c '${startCommands}'`);
+  await busy.mustDeploy({ db }, { data: { "x-davit": { copies: 2 } } });
+  await copiedSince("busy_data");
+  await lab.shell(node, "systemctl stop commands");
+  const [written = 0] = await linesOn(node, "busy_data", ["first"]);
+  await waitUntil(
+    "it counts on",
+    60_000,
+    async () => ((await linesOn(node, "busy_data", ["first"]))[0] ?? 0) > written,
+  );
+  expect(await lab.on(node, `docker exec ${container} echo running`)).toContain("running");
+  await cluster.coordinator.must(["stack", "rm", "busy", "--volumes", "--yes"]);
+}, 400_000);
+
 test("after its host is lost, a service starts from a consistent volume replica, promoted by hand or automatically, and the lost host's data is marked as outdated", async () => {
   const { coordinator } = cluster;
   const command = ["sh", "-c", WRITER.replaceAll("$", "$$$$")];

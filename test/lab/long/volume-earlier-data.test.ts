@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { SnapshotView } from "../../../src/contract/backups.ts";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
 import { type Cluster, CoordinatorProcess, startCluster, waitUntil } from "../cluster.ts";
+import { condaProgram } from "../conda-programs.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
 
@@ -45,6 +46,24 @@ test("the `keep` setting does not remove the backup from before a volume restore
   expect(await backUp("--force")).toEqual([false]);
 }, 900_000);
 
+test("the backup of another cluster in the same repository is neither removed nor restored by mistake", async () => {
+  const { coordinator } = cluster;
+  // davit installs restic only on the volume's node, which may be either one
+  await lab.copy(await condaProgram("restic"), "n1", "/root/restic");
+  const restic = `RESTIC_PASSWORD=${RANDOM_PASSWORD} /root/restic -r /srv/backups/old_data`;
+  await lab.on("n1", `mkdir -p /root/_data; cd /root; echo other > _data/log; ${restic} backup --host old_data _data`);
+  const list = async (): Promise<readonly string[]> =>
+    (await coordinator.json<readonly SnapshotView[]>(["volume", "snapshots", "old_data"])).map(({ id }) => id);
+  const before = await list();
+  expect((await coordinator.cli(["volume", "restore", "old_data", "--yes"])).stderr).toContain(
+    `--snapshot ${before[0]}`,
+  );
+  await coordinator.must(["volume", "backup", "old_data", "--verify"]);
+  expect(await coordinator.must(["volume", "backup", "old_data"])).toContain("that this volume did not make");
+  expect(await coordinator.must(["volume", "backup", "old_data"])).not.toContain("warning");
+  expect(await list()).toEqual([...before, expect.any(String)]);
+}, 900_000);
+
 test("a backup repository with a random password gets a second key, which uses the password that davit derives", async () => {
   expect(await lab.on("n1", "ls /srv/backups/old_data/keys | wc -l")).toBe("2");
 });
@@ -60,6 +79,26 @@ test("a backup has what a program wrote through a memory map during and after th
   await coordinator.must(["volume", "backup", "old_data"]);
   await coordinator.must(["volume", "restore", "old_data", "--yes"]);
   expect(Number(await inside(cluster, "od -An -tu4 -N4 /data/ledger"))).toBe(counter[0]);
+}, 900_000);
+
+test("an emptied volume does not push out the snapshots of a backup whose `after` command has failed", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "grown");
+  const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "0s" };
+  const backup = { repository: "n1:/srv/backups", keep: { last: 1 }, after: "test ! -e /data/fail" };
+  await stack.mustDeploy({ db }, { data: { "x-davit": { backup } } });
+  const backUpAfter = async (script: string) => {
+    await coordinator.must(["service", "exec", "grown_db", "--", "sh", "-c", script]);
+    return await coordinator.cli(["volume", "backup", "grown_data"], { timeoutMs: 240_000 });
+  };
+  expect((await backUpAfter("echo 1 > /data/log")).exitCode).toBe(0);
+  expect((await backUpAfter("touch /data/fail; head -c 50000 /dev/zero > /data/orders")).exitCode).toBe(1);
+  expect((await backUpAfter("rm /data/orders")).exitCode).toBe(1);
+  expect((await backUpAfter("rm /data/fail")).stdout).toContain("much more data");
+  expect((await backUpAfter("true")).exitCode).toBe(0);
+  const snapshots = await coordinator.json<readonly SnapshotView[]>(["volume", "snapshots", "grown_data"]);
+  expect(snapshots).toContainEqual(expect.objectContaining({ bytes: 50_002, isKept: true }));
+  await coordinator.must(["stack", "rm", "grown", "--volumes"]);
 }, 900_000);
 
 test("a new cluster that takes over the hosts starts a service on the newest copy of its volume", async () => {

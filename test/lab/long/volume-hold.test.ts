@@ -1,10 +1,11 @@
 // Tests on real hosts that davit leaves data alone which it may not use or delete: a Docker volume from before a
-// preview, and superseded data on a node that boots while a restored coordinator waits for another node.
+// preview, later writes of a user's own container, and superseded data on a node that boots while a restored
+// coordinator waits for another node.
 
 import { rmSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
-import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
+import { type Cluster, joinNodes, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
 
@@ -16,6 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.down());
 
+const LOG_START = ["sh", "-c", "echo started >> /data/log; sleep 3600"];
 const logOf = (volume: string): string => `/var/lib/docker/volumes/${volume}/_data/log`;
 
 function database(stack: LabStack, command?: readonly string[]) {
@@ -32,11 +34,58 @@ test("a preview warns of a Docker volume that existed before it, and `stack rm -
   expect(await lab.on("n1", `cat ${logOf("pr_data")}`)).toBe("earlier");
 }, 300_000);
 
-test("a node that boots after a restore of the coordinator starts no task on data that a promotion has superseded", async () => {
+test("a deletion that waits for a user's own container keeps what that container writes meanwhile", async () => {
+  const stack = new LabStack(cluster, "mine");
+  const db = { ...database(stack), deploy: { placement: { constraints: ["node.hostname == n1"] } } };
+  await stack.mustDeploy({ db }, { data: {} });
+  const [container] = await lab.containers("n1", "davit.service=mine_db");
+  await lab.on("n1", `docker run -d --name own -v mine_data:/data ${container?.Image}`);
+  await cluster.coordinator.must(["stack", "rm", "mine", "--volumes"]);
+  await lab.on("n1", `echo later > ${logOf("mine_data")} && docker rm -f own`);
+  await waitUntil("the deletion is cancelled", 180_000, async () =>
+    (await cluster.coordinator.must(["events"])).includes("mine_data on n1 is not deleted"),
+  );
+  expect(await lab.on("n1", `cat ${logOf("mine_data")}`)).toBe("later");
+}, 300_000);
+
+async function restoreCoordinator(backup: string) {
   const { coordinator } = cluster;
-  const inspect = (): Promise<VolumeView> => coordinator.json<VolumeView>(["volume", "inspect", "held_data"]);
-  const stack = new LabStack(cluster, "held");
-  const db = database(stack, ["sh", "-c", "echo started >> /data/log; sleep 3600"]);
+  await coordinator.kill();
+  rmSync(coordinator.dataDir, { recursive: true });
+  await coordinator.must(["restore", backup, "--data-dir", coordinator.dataDir, "--yes"]);
+  rmSync(backup);
+  await coordinator.start();
+}
+
+test("a service does not go back to its former volume if its node misses a restore of the coordinator", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "left");
+  const db = { ...database(stack, LOG_START), deploy: { placement: { constraints: ["node.hostname == n2"] } } };
+  const deployWith = (name: string) => stack.mustDeploy({ db: { ...db, volumes: [`${name}:/data`] } }, { [name]: {} });
+  await deployWith("old");
+  const backup = `${coordinator.dataDir}.tar.gz`;
+  await coordinator.must(["backup", backup]);
+  await deployWith("new");
+  await lab.on("n2", "sync");
+  await lab.crash("n2");
+  await restoreCoordinator(backup);
+  await lab.start("n2");
+  await waitUntil("the former volume is on hold", 120_000, async () => {
+    const { hold } = await coordinator.json<VolumeView>(["volume", "inspect", "left_old"]);
+    return hold?.reason.includes("left_db last ran with left_new") === true;
+  });
+  await deployWith("new");
+  expect(await lab.on("n2", `cat ${logOf("left_old")}`)).toBe("started");
+  expect(await lab.on("n2", `cat ${logOf("left_new")}`)).toContain("started\nstarted");
+  await stack.remove();
+}, 900_000);
+
+/** Promotes the copy on `second`, and restores the coordinator from before that. Afterwards only `first` is on. */
+async function restoreBeforePromotion(name: string) {
+  const { coordinator } = cluster;
+  const inspect = (): Promise<VolumeView> => coordinator.json<VolumeView>(["volume", "inspect", `${name}_data`]);
+  const stack = new LabStack(cluster, name);
+  const db = database(stack, LOG_START);
   await stack.mustDeploy({ db }, { data: { "x-davit": { copies: 2 } } });
   await waitUntil("the second copy is complete", 120_000, async () => (await inspect()).copy?.at !== undefined);
   const { nodes, copy } = await inspect();
@@ -46,20 +95,38 @@ test("a node that boots after a restore of the coordinator starts no task on dat
   await lab.on(first, "sync");
   await lab.crash(first);
   await stack.untilReason("db", /which is down/);
-  await coordinator.must(["volume", "promote", "held_data", "--yes"]);
+  await coordinator.must(["volume", "promote", `${name}_data`, "--yes"]);
   await stack.untilRunning("db", 1, 60_000, [second]);
   await lab.on(second, "sync");
   await lab.crash(second);
-  await coordinator.kill();
-  rmSync(coordinator.dataDir, { recursive: true });
-  await coordinator.must(["restore", backup, "--data-dir", coordinator.dataDir, "--yes"]);
-  rmSync(backup);
-  await coordinator.start();
+  await restoreCoordinator(backup);
   await lab.start(first);
-  await stack.untilReason("db", /volume held_data is on hold/);
+  await stack.untilReason("db", /_data is on hold/);
+  return { stack, first, second, inspect };
+}
+
+test("a node that boots after a restore of the coordinator starts no task on data that a promotion has superseded", async () => {
+  const { stack, first, second, inspect } = await restoreBeforePromotion("held");
   await lab.start(second);
   await lab.wait(second);
   await stack.untilHealthy("db", 1, [second]);
   expect(await lab.on(first, `cat ${logOf("held_data")}`)).toBe("started");
+  expect((await inspect()).hold).toBeUndefined();
+  await cluster.coordinator.must(["stack", "rm", "held", "--volumes"]);
+}, 900_000);
+
+test("a volume stays on hold when the node with its newest data is removed, and goes on there when the host is added again", async () => {
+  const { stack, first, second, inspect } = await restoreBeforePromotion("gone");
+  await cluster.coordinator.must(["node", "rm", second, "--force"]);
+  await waitUntil("the hold names the removed host", 120_000, async () => {
+    const { hold } = await inspect();
+    return hold?.reason.includes(`${second}, which was removed before davit could compare`) === true;
+  });
+  await lab.start(second);
+  await lab.wait(second);
+  await joinNodes(lab, cluster.coordinator, [second]);
+  await stack.untilHealthy("db", 1, [second]);
+  expect(await lab.on(first, `cat ${logOf("gone_data")}`)).toBe("started");
+  expect(await lab.on(second, `cat ${logOf("gone_data")}`)).toContain("started\nstarted");
   expect((await inspect()).hold).toBeUndefined();
 }, 900_000);

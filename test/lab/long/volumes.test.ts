@@ -110,7 +110,7 @@ test("an archive imported into a volume is exported unchanged, and a truncated, 
     expect(typo.stderr).toContain("the archive has no files");
     const kill = new AbortController();
     const sending = shell(
-      `exec $davit volume import ported_data < <(tar -c -C ${folder}/in . | head -c 12000000; sleep 60)`,
+      `exec $davit volume import ported_data < <(tar -c -C ${folder}/in . | head -c 12000000; exec sleep 60 2>/dev/null)`,
       { kill: kill.signal },
     );
     await waitUntil("the upload is under way", 30_000, async () => (await incoming()) !== "");
@@ -213,7 +213,9 @@ test("a volume moves without data loss while its service writes to it, and the m
   await lab.on(home, `mv /tmp/x ${logs}/x`);
   expect(await listPrune()).toContain("old copy of moved_logs");
   await lab.on(left, `echo late >> ${logs}/x`);
-  expect(await listPrune()).not.toContain("old copy of moved_logs");
+  // a third node has an unchanged old copy too if the volume started there
+  const unchanged = [home, left].includes(first) ? [] : [`old copy of moved_logs on ${first}`];
+  expect((await listPrune()).match(/old copy of moved_logs on n\d/g) ?? []).toEqual(unchanged);
   await coordinator.must(["volume", "prune", "moved_data", "moved_logs", "--yes"]);
   for (const node of cluster.nodes) {
     const has = (await lab.on(node, "docker volume ls -q")).includes("moved_data");

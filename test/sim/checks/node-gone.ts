@@ -34,6 +34,23 @@ export function isInOtherSite(state: State, id: NodeId, task: Task): boolean {
   return site !== undefined && site !== state.node.get(task.nodeId ?? "")?.edge?.site;
 }
 
+/**
+ * Whether every node that the task's stop must wait for has removed it from its routes. The stop may not come earlier
+ * without a timeout (S15), and not later (E3).
+ */
+export function isOutOfAllRoutes(coordinating: RunningCoordinator | undefined, state: State, task: Task): boolean {
+  const { deregistration } = task;
+  if (deregistration === undefined) return false;
+  const progress = coordinating?.coordinator.worldOf(state).appliedGenerations;
+  return [...state.node.values()].every(
+    ({ id }) =>
+      isNodeGone(coordinating, state, id) ||
+      isEdgeNodeOffline(coordinating, state, id) ||
+      isInOtherSite(state, id, task) ||
+      (progress?.get(id)?.routesApplied ?? 0) >= deregistration.routesGeneration,
+  );
+}
+
 /** Whether the node has reported that its engine does not respond. */
 export function isEngineDown(state: State, id: NodeId | undefined): boolean {
   return state.nodeStatus.get(id ?? "")?.conditions?.engine !== undefined;

@@ -2,11 +2,10 @@
 // change starts with its new task, or with the stop of the old task if the new one was prepared. If no old task ever
 // worked, all slots may change at once.
 
-import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import type { MutableState } from "../../../src/core/model/world.ts";
-import { areAllOldTasksBroken, awaitsStartOrder } from "../../fakes/preparation.ts";
+import { areAllOldTasksBroken, awaitsStartOrder, isOldTask } from "../../fakes/preparation.ts";
 import { hasFailed, isFinished, nameOf, type Slot } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
@@ -16,8 +15,6 @@ export type PlanQueries = {
   readonly slotsOf: (state: MutableState, service: Service) => readonly Slot[];
   readonly isHealthy: (state: MutableState, task: Task) => boolean;
   readonly isGone: (state: MutableState, task: Task) => boolean;
-  readonly isOnOfflineEdgeNode: (state: MutableState, task: Task) => boolean;
-  readonly isSkipped: (state: MutableState, id: NodeId) => boolean;
 };
 
 export class ParallelismChecks {
@@ -60,23 +57,15 @@ export class ParallelismChecks {
     this.#checkParallelism(state, service, task);
   }
 
+  /** Only the slots that the rollout updates count. Where the new task has failed, only a healthy old one is at risk. */
   #mayReplaceAll(state: MutableState, service: Service): boolean {
-    // The tasks on nodes that a rollout skips are not at risk.
-    const isCounted = (task: Task): boolean =>
-      (task.boundNodeId === undefined || !this.#queries.isSkipped(state, task.boundNodeId)) &&
-      !this.#queries.isOnOfflineEdgeNode(state, task) &&
-      !this.#isUnhealthyInFailedSlot(state, service, task);
     const isHealthy = (task: Task): boolean => this.#queries.isHealthy(state, task);
-    // The second call covers a service whose only old tasks are on skipped nodes.
-    if (areAllOldTasksBroken(state, service, isHealthy, isCounted) || areAllOldTasksBroken(state, service, isHealthy))
-      this.#brokenServices.add(service.id);
+    const isFailedNewTask = (task: Task): boolean => !isOldTask(state, service, task) && hasFailed(state, task);
+    const tasks = this.#queries
+      .slotsOf(state, service)
+      .flatMap(({ live }) => (live.some(isFailedNewTask) ? live.filter(isHealthy) : live));
+    if (areAllOldTasksBroken(state, service, isHealthy, tasks)) this.#brokenServices.add(service.id);
     return this.#brokenServices.has(service.id);
-  }
-
-  /** Whether an old task is unhealthy and its replacement has failed in this rollout, which has moved on from the slot. */
-  #isUnhealthyInFailedSlot(state: MutableState, service: Service, task: Task): boolean {
-    const failedIds = state.rollout.get(service.id)?.failedTaskIds ?? [];
-    return !this.#queries.isHealthy(state, task) && failedIds.some((id) => state.task.get(id)?.replaces === task.id);
   }
 
   #checkParallelism(state: MutableState, service: Service, task: Task): void {

@@ -11,7 +11,7 @@ import type { Commit } from "../../../src/ports/store.ts";
 import { predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
-import { isEdgeNodeOffline, isEngineDown, isInOtherSite, isNodeGone, isTaskGone } from "./node-gone.ts";
+import { isEdgeNodeOffline, isEngineDown, isNodeGone, isOutOfAllRoutes, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { hasHandedOver, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
@@ -48,8 +48,6 @@ export class PlanChecks extends BaseObserver {
       slotsOf: (state, service) => this.#slotsOf(state, service),
       isHealthy: (state, task) => this.#isHealthy(state, task),
       isGone: (state, task) => isTaskGone(this.#coordinating, state, task),
-      isOnOfflineEdgeNode: (state, task) => isEdgeNodeOffline(this.#coordinating, state, task.nodeId),
-      isSkipped: (state, id) => this.#isSkipped(state, id),
     });
   }
 
@@ -144,20 +142,12 @@ export class PlanChecks extends BaseObserver {
     // A task that never started was never in the routes, and the last serving task stays in them.
     const wasNeverStarted = before.isPrepareOnly === true && before.startsAfter === undefined;
     if (wasNeverStarted || (task.isLastServing === true && this.#isOnlyServingTask(state, task))) return;
-    const { deregistration } = before;
-    if (deregistration === undefined)
+    if (before.deregistration === undefined)
       return this.#findings.report(
         "S15",
         `${nameOf(state, task)} is stopped (${task.desiredReason}) and was in the routes`,
       );
-    const progress = this.#coordinating?.coordinator.worldOf(state).appliedGenerations;
-    const isKnown = [...state.node.values()].every(
-      ({ id }) =>
-        isNodeGone(this.#coordinating, state, id) ||
-        isEdgeNodeOffline(this.#coordinating, state, id) ||
-        isInOtherSite(state, id, task) ||
-        (progress?.get(id)?.routesApplied ?? 0) >= deregistration.routesGeneration,
-    );
+    const isKnown = isOutOfAllRoutes(this.#coordinating, state, before);
     const waitedMs = this.#nowMs - (this.#withdrawnMs.get(task.id) ?? 0);
     this.#findings.check(
       "S15",

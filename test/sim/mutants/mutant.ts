@@ -1,5 +1,5 @@
 // Defines the type of a mutant: a deliberate bug, given as one text replacement in one function, that the simulator
-// must catch.
+// or a unit test must catch.
 
 import type { ActionName } from "../volumes/data-operator.ts";
 
@@ -16,6 +16,8 @@ export type Mutant = {
   readonly jobs?: number;
   /** The user's actions that expose the bug. If present, the simulation of volumes runs. */
   readonly actions?: readonly ActionName[];
+  /** The simulator does not run the code. A test in this file, with these words in its title, must fail instead. */
+  readonly test?: { readonly file: string; readonly title: string };
   /** The bug needs a standby coordinator. */
   readonly isAboutPair?: true;
   /** The bug needs edge nodes. */

@@ -1,6 +1,7 @@
 // Tests that every mutant (a deliberately injected bug) still applies to the code. Whether the simulator catches them
 // is checked by `npm run sim:mutants`, which takes minutes.
 
+import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { SITE_FAULTS } from "../sites/site-workload.ts";
 import { FAULTS } from "../workload/faults.ts";
@@ -13,7 +14,7 @@ const CODE = readCode();
 
 describe("mutants", () => {
   test.each(MUTANTS.map((mutant) => [mutant.name, mutant] as const))(
-    "each mutation-testing mutant matches exactly one place in the code and refers only to known faults: %s",
+    "each mutation-testing mutant matches exactly one place in the code and refers only to known faults and tests: %s",
     (_, mutant) => {
       const { path, text } = mutate(mutant, CODE);
       expect(text).not.toBe(CODE.files.find((file) => file.path === path)?.text);
@@ -23,6 +24,7 @@ describe("mutants", () => {
         ...(mutant.isAboutSites === true ? SITE_FAULTS : []),
       ].map(({ name }) => name);
       for (const fault of mutant.faults ?? []) expect(known).toContain(fault);
+      if (mutant.test !== undefined) expect(readFileSync(mutant.test.file, "utf8")).toContain(mutant.test.title);
     },
   );
 

@@ -10,6 +10,7 @@ import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { SITE_MUTANTS } from "./site-mutants.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
+import { UNSIMULATED_MUTANTS } from "./unsimulated-mutants.ts";
 import { VOLUME_MUTANTS } from "./volume-mutants.ts";
 
 const NODE_LOSS = ["host loses power", "node isolated", "node cut from coordinator", "node clogged"] as const;
@@ -360,6 +361,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ROUTE_MUTANTS,
   ...MOVE_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...UNSIMULATED_MUTANTS,
   ...PAIR_MUTANTS,
   ...SITE_MUTANTS,
 ];

@@ -56,8 +56,8 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "backups of a new volume push out those of the earlier volume",
     in: "VolumeBackupController.#claimRepository",
-    find: 'if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "backup_refused" });',
-    replace: "",
+    find: "await this.#input.restic.listSnapshots(target, { withSizes: true })",
+    replace: "[]",
     actions: ["backup", "remove stack"],
   },
   {
@@ -112,8 +112,8 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a volume that was emptied and written again overwrites its second copy",
     in: "mustKeepReplica",
-    find: "return wouldLoseMostData &&",
-    replace: "return false &&",
+    find: "wouldLoseMostData || isChanged",
+    replace: "isChanged",
     actions: ["empty volume"],
   },
   {

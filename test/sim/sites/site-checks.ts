@@ -5,8 +5,9 @@ import { gatewaysOf, leaseMsOf } from "../../../src/core/facts/sites.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Task } from "../../../src/core/model/records.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import type { DeadlineRule } from "../checks/deadline-check.ts";
-import { specOf } from "../checks/slot-facts.ts";
+import { DeadlineCheck, type DeadlineRule } from "../checks/deadline-check.ts";
+import { isOutOfAllRoutes } from "../checks/node-gone.ts";
+import { nameOf, specOf } from "../checks/slot-facts.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import { GOOD_DISK } from "../fakes/agent-files.ts";
 import { GOOD_STORE } from "../fakes/sim-store.ts";
@@ -30,12 +31,15 @@ export class SiteChecks extends BaseObserver {
   /** The last period in which the coordinator could not have had a session with each edge node. */
   readonly #outages = new Map<NodeId, Outage>();
   readonly #returnedMs = new Map<string, number>();
+  /** A stop waits ten seconds at most, so the occasional look at the other deadlines would miss it. */
+  readonly #stops: DeadlineCheck;
   #polledMs = 0;
 
   constructor(findings: ViolationRecorder, cluster: Cluster) {
     super();
     this.#findings = findings;
     this.#cluster = cluster;
+    this.#stops = new DeadlineCheck(findings, cluster, STOP_RULE);
     this.#edgeHosts = cluster.nodes.filter(({ plan }) => plan.site !== undefined);
   }
 
@@ -47,6 +51,7 @@ export class SiteChecks extends BaseObserver {
       const continues = last !== undefined && nowMs - last.toMs < RECONNECT_MS;
       this.#outages.set(host.id, { fromMs: continues ? last.fromMs : this.#polledMs, toMs: nowMs });
     }
+    this.#stops.poll();
     this.#polledMs = nowMs;
   }
 
@@ -68,8 +73,6 @@ export class SiteChecks extends BaseObserver {
     for (const change of changes) {
       if (change.op !== "put") continue;
       if (change.kind === "task" && !state.task.has(change.record.id)) this.#checkReplacement(change.record);
-      // A replacement repeats the reason why its predecessor was stopped.
-      if (change.kind === "task" && change.record.desired !== "running") this.#checkStop(change.record);
       if (change.kind !== "nodeStatus") continue;
       const { id, lastSeenAtMs } = change.record;
       const wasLost = state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
@@ -109,15 +112,21 @@ export class SiteChecks extends BaseObserver {
       () => `a task on ${target?.name}, which returned ${Math.round(backForMs)} ms ago, ${task.desiredReason}`,
     );
   }
-
-  #checkStop({ nodeId, desiredReason }: Task): void {
-    const site = this.#cluster.state.node.get(nodeId ?? "")?.edge?.site;
-    const awaitedNames = /; ([^;]*) did not remove it from the routes/.exec(desiredReason)?.[1]?.split(", ") ?? [];
-    const stranger = this.#edgeHosts.find(({ name, plan }) => plan.site !== site && awaitedNames.includes(name));
-    if (stranger !== undefined && this.#cluster.state.node.has(nodeId ?? ""))
-      this.#findings.report("E3", `a stop in the site ${site ?? "main"} has waited for ${stranger.name}`);
-  }
 }
+
+const STOP_RULE: DeadlineRule = {
+  invariant: "E3",
+  withinMs: 1_000,
+  find: (running) => {
+    const { state } = running.queue;
+    const tasks = [...state.task.values()].filter(
+      (task) => task.desired === "running" && isOutOfAllRoutes(running, state, task),
+    );
+    return new Map(
+      tasks.map((task) => [task.id, `the stop of ${nameOf(state, task)} waits, and no node around it routes to it`]),
+    );
+  },
+};
 
 export const FAILOVER_RULE: DeadlineRule = {
   invariant: "E3",

@@ -3,19 +3,15 @@
 
 import { type Command, unchanged } from "../../../src/core/commands/command.ts";
 import { wakeServices } from "../../../src/core/commands/idle-scaling.ts";
-import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
+import { confirmDead, confirmUnknownHostDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
 import { removeService } from "../../../src/core/commands/services.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { useVolumeData } from "../../../src/core/commands/volumes/use-volume-data.ts";
-import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import {
-  importVolume,
-  moveVolume,
-  resolveImportTarget,
-  volumesToSwitch,
-} from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { backUpVolume, cancelRestore, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
+import { volumesToSwitch } from "../../../src/core/commands/volumes/volume-groups.ts";
+import { importVolume, moveVolume, resolveImportTarget } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -56,6 +52,7 @@ export const ACTION_NAMES = [
   "use",
   "import",
   "restore",
+  "cancel restore",
   "backup",
   "prune",
   "delete outside davit",
@@ -101,6 +98,7 @@ export class DataOperator {
       use: this.use,
       import: this.#import,
       restore: this.#restore,
+      "cancel restore": this.#cancelRestore,
       backup: this.#backUp,
       prune: this.#prune,
       "delete outside davit": this.#deleteOutsideDavit,
@@ -230,7 +228,9 @@ export class DataOperator {
   };
 
   confirmDead(host: Host): Promise<boolean> {
-    const command = confirmDead({ ref: host.id, isConnected: this.#isConnected(host.id) });
+    const command: Command<unknown> = this.#input.cluster.state.node.has(host.id)
+      ? confirmDead({ ref: host.id, isConnected: this.#isConnected(host.id) })
+      : confirmUnknownHostDead(host.name);
     return this.run(`confirm-dead ${host.name}`, command, (state) => this.#giveUp(state, host));
   }
 
@@ -315,6 +315,15 @@ export class DataOperator {
     const node = host?.name;
     const input = { ref: id, snapshot: "latest", node, worldOf: this.worldOf, isConnected: this.#isConnected };
     return this.run(`restore ${name} on ${node ?? "its node"}`, restoreVolume(input));
+  };
+
+  /** A restore seldom lasts until the next action, so this starts one and cancels it at a random step. */
+  readonly #cancelRestore: Action = async (volume, host) => {
+    await this.#restore(volume, host);
+    this.#input.cluster.simulation.scheduler.after(this.#chance.between(0, 3_000), undefined, () => {
+      if (!this.#input.cluster.machine.isHalted)
+        void this.run(`cancel restore ${volume.name}`, cancelRestore(volume.id));
+    });
   };
 
   readonly #backUp: Action = ({ id, name }) =>

@@ -41,8 +41,14 @@ export class AdviceFollower {
       await this.#follow(taskUnavailableVolumeHint(this.#operator.worldOf(state), 0, task) ?? "");
     }
     for (const volume of state.volume.values()) {
-      const problems = volumeProblems(volumeView(state, volume), () => 0);
+      const view = volumeView(state, volume);
+      const problems = volumeProblems(view, () => 0);
       await this.#follow(problems.find(({ kind }) => kind === "volume_on_hold")?.remedy ?? "");
+      // Without a service, no task has a hint for the volume.
+      if (view.services?.length === 0)
+        await this.#follow(
+          problems.find(({ kind }) => kind === "volume_node_removed" || kind === "volume_data_missing")?.remedy ?? "",
+        );
       // A move must finish by itself, unless one of its hosts is gone for good.
       const { from, to } = transferOf(state, volume.id) ?? {};
       if (nodes.some(({ id, isSupervised }) => !isSupervised && (id === from || id === to)))

@@ -102,11 +102,13 @@ class VolumeRun {
     machine.moreControllers = (context, lifetime) => {
       this.#clients = new SimVolumeClients(cluster, model, checks, lifetime);
       const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
-      return createVolumeControllers(context, this.#clients, {
+      const { all, stagingCleanup } = createVolumeControllers(context, this.#clients, {
         commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
         decrypt: (encrypted) => encrypted,
         newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
-      }).all;
+      });
+      this.#clients.stagingCleanup = stagingCleanup;
+      return all;
     };
     const stacks = ["shop", "wiki"].slice(chance.below(2)).map((name) => randomStack(name, chance));
     const part = chance.oneOf(0.1, 0.25, 0.5);
@@ -168,15 +170,6 @@ class VolumeRun {
     }
   }
 
-  /** davit keeps an unfinished second copy of a volume whose node was removed, because nothing else may be left of it. */
-  #isLeftOver(name: string): boolean {
-    const { state } = this.#cluster;
-    const staging = parseStagingName(name);
-    if (staging?.kind !== "copying") return staging !== undefined;
-    const nodeIds = state.volumePin.get(staging.id)?.nodeIds ?? [];
-    return nodeIds.length === 0 || nodeIds.some((id) => state.node.has(id));
-  }
-
   #unmetCondition(): string | undefined {
     const { state, nodes, machine } = this.#cluster;
     if (machine.running === undefined) return "no coordinator runs";
@@ -193,7 +186,7 @@ class VolumeRun {
         return `${volume.name} on ${dataNodes.join()} has no second copy, and davit does not say why`;
     }
     for (const host of members) {
-      const staging = [...this.#model.diskOf(host).entries.keys()].find((name) => this.#isLeftOver(name));
+      const staging = [...this.#model.diskOf(host).entries.keys()].find(parseStagingName);
       if (staging !== undefined) return `${staging} is left on ${host.name}`;
     }
     return undefined;

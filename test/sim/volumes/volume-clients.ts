@@ -1,7 +1,7 @@
 // Implements the clients of the volume controllers on the model. A request takes time, needs a route to a living agent,
 // and may fail after it has had its effect.
 
-import type { VolumeClients } from "../../../src/coordinator/volumes/volume-controllers.ts";
+import type { VolumeClients, VolumeControllers } from "../../../src/coordinator/volumes/volume-controllers.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { VolumeId } from "../../../src/core/model/ids.ts";
 import type { Node } from "../../../src/core/model/records.ts";
@@ -28,6 +28,8 @@ export class SimVolumeClients implements VolumeClients {
   readonly #lifetime: Lifetime;
   /** The staging volumes of the imports that are being uploaded. */
   readonly #uploads = new Set<string>();
+  /** Set as soon as the controllers, which need these clients, exist. */
+  stagingCleanup: VolumeControllers["stagingCleanup"] | undefined;
 
   constructor(cluster: Cluster, model: VolumeModel, checks: DataChecks, lifetime: Lifetime) {
     this.#cluster = cluster;
@@ -144,6 +146,9 @@ export class SimVolumeClients implements VolumeClients {
     verify: ({ node }) => this.#call(node, undefined, () => ({ files: 1, bytes: 1 })),
   };
 
+  /** The model's writes have no times. */
+  readonly filesSince: VolumeClients["filesSince"] = async () => ({ files: 1, olderFiles: 1, isChanged: false });
+
   readonly deleteOnNode: VolumeClients["deleteOnNode"] = async (id, name) => {
     const node = this.#cluster.state.node.get(id);
     if (node === undefined) return false;
@@ -162,7 +167,9 @@ export class SimVolumeClients implements VolumeClients {
       () => false,
     );
     this.#uploads.delete(staging);
-    if (!isStaged || !(await commit())) await this.#discard(node, staging);
+    if (isStaged && (await commit())) return;
+    await this.#discard(node, staging);
+    this.stagingCleanup?.checkAgain(node.id);
   }
 
   /** Fills a staging volume in two steps, so that a failure can leave a part of the data. */

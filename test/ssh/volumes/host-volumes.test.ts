@@ -78,3 +78,15 @@ test("when Docker does not respond, deleting a volume fails instead of treating 
     "cannot list the volumes of n1: Cannot connect to the Docker daemon",
   );
 });
+
+test("an old copy that somebody's own container mounts does not count as continued", async () => {
+  const host: HostCommands = {
+    target: "n1",
+    exec: async ([program]) => ({
+      exitCode: 0,
+      stdout: program === "docker" ? "\n/a b,used\n" : "used 3 1\nidle 3 1\n",
+      stderr: "",
+    }),
+  };
+  expect(await continuedOldCopies({ old: host, current: host }, ["used", "idle"])).toEqual(["idle"]);
+});

@@ -6,6 +6,9 @@ import { ignoreEngineErrors } from "./docker-engine.ts";
 import { EngineHttp } from "./http-client.ts";
 import { type ContainerInspectJson, type ContainerListJson, readListedContainer } from "./wire.ts";
 
+/** Short, because the service stays paused while the agent waits. */
+const PAUSED_INSPECT_TIMEOUT_MS = 1_000;
+
 /** Timeout for deleting a volume. Docker responds only after it has deleted every file. */
 const REMOVE_TIMEOUT_MS = 30 * 60_000;
 
@@ -61,12 +64,13 @@ export class DockerVolumes implements EngineVolumes {
 
   /**
    * Docker updates its list only after it has saved a container to disk. If the disk is full when a pause ends, the list
-   * shows the container as paused from then on, although it writes.
+   * shows the container as paused from then on, although it writes. If a pause has caught the start of a command, Docker
+   * does not answer about that container until the pause ends.
    */
   async #currentStateOf({ id, state }: EngineContainer): Promise<ContainerState> {
     if (state !== "paused") return state;
-    const call = { description: `inspect container ${id.slice(0, 12)}` };
-    const json = await ignoreEngineErrors(this.#http.json(`/containers/${id}/json`, call));
+    const call = { description: `inspect container ${id.slice(0, 12)}`, timeoutMs: PAUSED_INSPECT_TIMEOUT_MS };
+    const json = await ignoreEngineErrors(this.#http.json(`/containers/${id}/json`, call), ["not_found", "timeout"]);
     return json === undefined ? state : ((json as ContainerInspectJson).State.Status as ContainerState);
   }
 }

@@ -9,7 +9,10 @@ import { IMAGE_VOLUME_PREFIX, isImageVolumeName, type VolumeMount } from "../../
 import { type ContainerRequest, EngineError } from "../../../src/ports/container-engine.ts";
 import type { ContainerInspectJson } from "./wire.ts";
 
-/** Real images have a few. With thousands, one task would keep Docker busy, and use up the disk's inodes. */
+/**
+ * The limit for the stacks of confined tokens. Real images have a few. With thousands, one task would keep Docker busy,
+ * and use up the disk's inodes.
+ */
 export const MAX_IMAGE_VOLUMES = 64;
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
@@ -19,10 +22,10 @@ export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readon
   const mountedPaths = new Set(task.container.mounts.map(({ target }) => posix.resolve("/", target)));
   const clusterLabel = { "davit.cluster": labels["davit.cluster"] ?? "" };
   const unmountedPaths = paths.filter((path) => !mountedPaths.has(path));
-  if (unmountedPaths.length > MAX_IMAGE_VOLUMES)
+  if (task.isConfined === true && unmountedPaths.length > MAX_IMAGE_VOLUMES)
     throw new EngineError(
       "invalid",
-      `the image declares ${unmountedPaths.length} paths with VOLUME that the service does not mount, and the limit is ${MAX_IMAGE_VOLUMES}: build it with fewer`,
+      `the image declares ${unmountedPaths.length} paths with VOLUME that the service does not mount, and the limit for the stack of a confined token is ${MAX_IMAGE_VOLUMES}: build it with fewer`,
     );
   return unmountedPaths.map((target) => {
     const encodedPath = target.replaceAll(/[^A-Za-z0-9]/g, (char) =>

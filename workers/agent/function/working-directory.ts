@@ -5,10 +5,13 @@
 
 import {
   chmodSync,
+  closeSync,
   type Dirent,
   existsSync,
+  fsyncSync,
   lstatSync,
   mkdirSync,
+  openSync,
   readdirSync,
   readFileSync,
   readlinkSync,
@@ -143,6 +146,12 @@ function hashOf(path: string): string {
 
 /** A file that a crash has truncated would look as if the program had changed it, and would never be replaced. */
 function writeAtomically(folder: string, path: string, content: string | Uint8Array): void {
-  writeFileSync(join(folder, UNFINISHED_FILE), content, { flush: true });
+  const file = openSync(join(folder, UNFINISHED_FILE), "w");
+  try {
+    writeFileSync(file, content);
+    fsyncSync(file);
+  } finally {
+    closeSync(file);
+  }
   renameSync(join(folder, UNFINISHED_FILE), join(folder, path));
 }

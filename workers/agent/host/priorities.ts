@@ -2,7 +2,8 @@
 // a busy host still sends heartbeats. The settings are systemd drop-ins. The agent writes them at each start, because
 // one file name contains the ID of the host's `davit` user. With cgroup v1, only the CPU and disk settings take effect.
 
-import { chmod, mkdir, readFile, rename, writeFile } from "node:fs/promises";
+import { chmod, mkdir, readFile, rename } from "node:fs/promises";
+import { writeSynced } from "../../../src/disk/write-synced.ts";
 import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 
 /** The file name of each drop-in. It must match the name in src/ssh/paths.ts, by which `node rm` deletes them. */
@@ -52,7 +53,7 @@ export async function applyPriorities(run: RunHostCommand, unitDirectory: string
     const text = `# Written by davit. To override a setting, run: systemctl edit ${unit}\n${settings}\n`;
     if ((await readFile(path, "utf8").catch(() => "")) === text) continue;
     await mkdir(`${unitDirectory}/${unit}.d`, { recursive: true });
-    await writeFile(`${path}.new`, text, { flush: true });
+    await writeSynced(`${path}.new`, text, 0o600);
     // The agent's umask would hide the file from `systemctl cat` for other users.
     await chmod(`${unitDirectory}/${unit}.d`, 0o755);
     await chmod(`${path}.new`, 0o644);

@@ -10,7 +10,7 @@ import {
   type ExecFrame,
   ExecFrameDecoder,
 } from "../../../src/core/protocol/exec-frames.ts";
-import type { ExecRequest, ExecSession } from "../../../src/ports/container-engine.ts";
+import { EngineError, type ExecRequest, type ExecSession } from "../../../src/ports/container-engine.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { functionAssignmentOf } from "./logs.ts";
 
@@ -48,8 +48,17 @@ export async function serveExec(
       hint: "see davit function logs, or run the function on your machine with davit function dev",
     });
   const serve = (): Promise<void> =>
-    serveSession(socket, initialBytes, (onOutput) => context.engine.exec(container.id, request, onOutput));
+    serveSession(socket, initialBytes, (onOutput) =>
+      context.engine.exec(container.id, request, onOutput).catch(rethrowRefusal),
+    );
   await (context.core.lightSleep?.whileThawed(taskId, serve) ?? serve());
+}
+
+/** The coordinator reports other errors than a conflict as `unavailable`, which tells scripts to try again. */
+function rethrowRefusal(cause: unknown): never {
+  throw cause instanceof EngineError && cause.kind === "invalid"
+    ? new DavitError("conflict", cause.message, { cause })
+    : cause;
 }
 
 /**

@@ -126,7 +126,14 @@ const HANDLERS: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => await volumeStore.activate(await json()),
   },
-  checkImage: { format: "json", handle: async ({ images }, { json }) => await images.checkImage(await json()) },
+  checkImage: {
+    format: "json",
+    handle: async ({ core, images }, { json }) => {
+      const request = await json();
+      await core.imagePushes.record(request.pushes);
+      return await images.checkImage(request);
+    },
+  },
   loadImage: {
     format: "json",
     handle: async (context, { query, bytes }) => {
@@ -147,11 +154,14 @@ const HANDLERS: {
   },
   pruneImages: {
     format: "json",
-    handle: async ({ images, folders, stagedImages }, { json }) => {
+    handle: async ({ core, images, folders, stagedImages }, { json }) => {
       const request = await json();
       if (!images.isWaitingForImage) await stagedImages.deleteAbandoned();
       const areFoldersDone = await folders.prune(request.references);
-      return { isDone: (await images.pruneImages(request)).isDone && areFoldersDone };
+      const { isDone } = await images.pruneImages(request);
+      // An image's stack must stay known until the image is gone.
+      const isRecorded = await core.imagePushes.record(request.pushes, isDone ? request.references : undefined);
+      return { isDone: isDone && areFoldersDone && isRecorded };
     },
   },
 };

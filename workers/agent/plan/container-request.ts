@@ -4,10 +4,8 @@
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
-import { findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
+import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";
-
-export const ADDRESS_LABEL = "davit.address";
 
 /** Returns the request that creates the container for one attempt. */
 export function containerRequest(input: PlanInput, assignment: TaskAssignment, attempt: number): ContainerRequest {

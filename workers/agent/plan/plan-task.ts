@@ -274,8 +274,8 @@ function planAttempt(
 }
 
 /**
- * Ends the attempt of a sidecar (`network_mode: service:NAME`) if the main container, whose network it uses, has ended.
- * The next attempt joins the next main container.
+ * Ends an attempt whose container has another address than its task, or that of a sidecar (`network_mode:
+ * service:NAME`) whose main container has ended. The next attempt gets the task's address, or the next main container.
  */
 function planLostNetwork(
   input: PlanInput,

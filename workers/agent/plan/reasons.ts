@@ -1,5 +1,6 @@
 // Builds the messages that explain to users why an attempt (one run of a task's container) ended or could not start.
 
+import { formatBytes } from "../../../src/core/model/format-bytes.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { isProgram } from "../../../src/core/model/program.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -95,17 +96,6 @@ export function takenPort(message: string, assignment: TaskAssignment): string |
   return firstPort !== undefined && otherPorts.length === 0
     ? `${firstPort.published}/${firstPort.protocol}`
     : undefined;
-}
-
-export function formatBytes(bytes: number): string {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
-    unit++;
-  }
-  return `${Number(value.toFixed(1))} ${units[unit] ?? ""}`;
 }
 
 const DOWNLOAD_REASON = "downloading the image: ";

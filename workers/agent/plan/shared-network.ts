@@ -1,12 +1,14 @@
 // Finds the container whose network a sidecar (`network_mode: service:NAME`) uses. That container is called the main
 // container. The agent looks it up locally, so a sidecar can join a restarted main container without the coordinator's
-// help. Has no side effects.
+// help. Also finds containers that have lost their network. Has no side effects.
 
 import { mountSharedWithSidecars } from "../../../src/core/facts/sidecars.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { isUp, type ObservedContainer, type PlanInput } from "./types.ts";
 
+/** Every container has the address that it was created with in this label. */
+export const ADDRESS_LABEL = "davit.address";
 /** A sidecar's container has the ID and the address of the main container in these labels. */
 export const MAIN_CONTAINER_LABEL = "davit.main-container";
 export const MAIN_ADDRESS_LABEL = "davit.main-address";
@@ -42,12 +44,17 @@ function joinedMain(input: Input, { labels }: ObservedContainer): Main | undefin
   return runningMains(input).find(({ container }) => container.id === labels[MAIN_CONTAINER_LABEL]);
 }
 
-/** Returns why a sidecar's container must end, if its main container has ended and taken the network with it. */
+/**
+ * Returns why a container must end, if it no longer has its task's network. A sidecar loses the network with its main
+ * container. Any task can get another address from a coordinator that was restored while the node did not answer.
+ */
 export function lostNetworkReason(
   input: Input,
   task: TaskAssignment,
   container: ObservedContainer,
 ): string | undefined {
+  const address = container.labels[ADDRESS_LABEL] ?? task.address;
+  if (address !== task.address) return `its address changed from ${address} to ${task.address}`;
   if (task.mainService === undefined || joinedMain(input, container) !== undefined) return undefined;
   return `the container of ${task.mainService}.${task.slot} has ended, and its network with it`;
 }

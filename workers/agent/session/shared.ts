@@ -7,6 +7,7 @@ import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "../../.
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { Verifier } from "../../../src/ports/signer.ts";
+import type { ImagePushStore } from "../state/image-push-store.ts";
 import type { RoutesStore } from "../state/routes-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { EpochStore } from "./epoch-store.ts";
@@ -47,6 +48,7 @@ export interface SharedSessionState {
   readonly epochs: EpochStore;
   /** The failover votes that this node stores as the witness (tiebreaker) for a primary and its standby. */
   readonly votes: VoteStore;
+  readonly imagePushes: ImagePushStore;
   readonly lease: LeaseStore;
   readonly assignments: AssignmentStore;
   readonly routes: RoutesStore;

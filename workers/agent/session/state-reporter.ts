@@ -57,6 +57,7 @@ async function buildReport(shared: SharedSessionState): Promise<NodeStateReport>
       .map(({ content }) => content)
       .filter(({ kind }) => !SECRET_KINDS.has(kind)),
     ...(images === undefined ? {} : { images }),
+    imagePushes: await shared.imagePushes.list(),
     stateBackups: await shared.listStateBackups(),
   };
 }

@@ -5,7 +5,7 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Log } from "../../../src/ports/log.ts";
-import { parseCgroups } from "../host/usage.ts";
+import { freezerPathOf, writeFreezer } from "../host/cgroup-freezer.ts";
 import type { Freezer, RunningContainer } from "./light-sleep.ts";
 
 /** The code of the TCP state LISTEN in /proc/net/tcp. */
@@ -42,20 +42,17 @@ export class HostFreezer implements Freezer {
   }
 
   freeze({ id, pid }: RunningContainer): void {
-    const cgroups = parseCgroups(readFileSync(`${this.#root}/proc/${pid}/cgroup`, "utf8"), id);
-    const [v1, v2] = [cgroups.get("freezer"), cgroups.get("")];
-    if (v1 === undefined && v2 === undefined) throw new Error("its container has no cgroup with a freezer");
-    const path = `${this.#root}/sys/fs/cgroup/${v1 === undefined ? `${v2}/cgroup.freeze` : `${v1}/freezer.state`}`;
+    const path = freezerPathOf(this.#root, id, pid);
     mkdirSync(this.#folder, { recursive: true });
     writeFileSync(`${this.#folder}/${id}`, path);
-    writeFileSync(path, v1 === undefined ? "1" : "FROZEN");
+    writeFreezer(path, true);
   }
 
   thaw({ id }: Pick<RunningContainer, "id">): void {
     const record = `${this.#folder}/${id}`;
     try {
       const path = readIfExists(record) ?? "";
-      if (path !== "") writeFileSync(path, path.endsWith("cgroup.freeze") ? "0" : "THAWED");
+      if (path !== "") writeFreezer(path, false);
     } catch (error) {
       if (!isMissing(error))
         return this.#log.error("cannot thaw a container", { container: id, reason: reasonOf(error) });

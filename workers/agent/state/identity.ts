@@ -5,6 +5,7 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { NodeConfig } from "../config.ts";
 import { CONFIG_DIRECTORY } from "./config-store.ts";
 import { SECRET_DIRECTORY } from "./secret-store.ts";
+import { IMAGE_PUSHES_FILE } from "./image-push-store.ts";
 import { ROUTES_FILE } from "./routes-store.ts";
 import type { AgentDisk } from "./disk.ts";
 import { ARCHIVE_DIRECTORY } from "../logs/archive-files.ts";
@@ -20,6 +21,7 @@ const STATE_FILES = [
   "epochs.json",
   "issuers.json",
   "images.json",
+  IMAGE_PUSHES_FILE,
   "votes.json",
 ];
 

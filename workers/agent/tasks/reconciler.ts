@@ -77,7 +77,9 @@ export type ReconcilerContext = {
   readonly fetchImage?: ExecuteContext["fetchImage"];
   readonly folders?: ExecuteContext["folders"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
-  readonly checkAndRecordVolumeUse?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
+  readonly checkAndRecordVolumeUse?:
+    | ((volumes: TaskAssignment["volumes"], service?: string) => Promise<void>)
+    | undefined;
   /** Called after a task's container has stopped. Records that the task no longer uses its volumes. Never rejects. */
   readonly releaseTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   readonly logStore?: LogStore | undefined;
@@ -292,7 +294,10 @@ export class Reconciler {
   async #prepareTaskStart(taskId: TaskId): Promise<void> {
     const { assignments, checkAndRecordVolumeUse, fence } = this.#context;
     const assignment = assignments.tasks.get(taskId);
-    await checkAndRecordVolumeUse?.(assignment?.volumes ?? []);
+    await checkAndRecordVolumeUse?.(
+      assignment?.volumes ?? [],
+      assignment?.isOneOff ? undefined : assignment?.serviceName,
+    );
     // Create the task's cgroup again: a reboot deletes the cgroup, but not the container.
     if (assignment?.leaseMs !== undefined) await fence.registerTask(taskId);
   }

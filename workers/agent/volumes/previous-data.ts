@@ -1,22 +1,69 @@
-// Deletes the files of a volume to make space for an import or a restore. Only `--delete-previous` allows that.
+// Deletes the files of a volume to make space for an import or a restore. Only `--delete-previous` allows that,
+// and only for the data as it was when the user gave the command.
 
+import { createHash } from "node:crypto";
+import type { DataHistory } from "../../../src/core/model/data-history.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
-import type { VolumeOperationDeps } from "./operation.ts";
-import { runProgramOrThrow } from "./program.ts";
+import type { OperationContext, VolumeOperationDeps } from "./operation.ts";
+import { runProgram, runProgramOrThrow } from "./program.ts";
 import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
-import { activeContainersUsing, dataPathOf } from "./transfer/volume-access.ts";
+import { activeContainersOf } from "./check-containers.ts";
+import { dataPathOf } from "./transfer/volume-access.ts";
 
 /** Rejects with `conflict` if a container uses the volume. */
 export async function checkUnused(host: VolumeOperationDeps, volume: string): Promise<void> {
-  const names = (await activeContainersUsing(host, volume)).map(({ name }) => name);
+  const names = (await activeContainersOf(host.volumes, volume)).map(({ name }) => name);
   if (names.length > 0)
     throw new DavitError("conflict", `cannot delete the previous data: container ${names.join(", ")} uses it`, {
       hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
     });
 }
 
-/** Call `checkUnused` first. */
+type Host = VolumeOperationDeps & Pick<OperationContext, "signal">;
+
+/**
+ * Returns a value that changes when a task has had the volume, or when any of its files has changed. The history alone
+ * would not do: a full disk keeps it from being saved, and it knows nothing of containers that davit does not manage.
+ */
+export async function fingerprintData(host: Host, name: string): Promise<string> {
+  const volume = await host.volumes.inspect(name);
+  if (volume === undefined) return "no volume";
+  const { dataId, usedAtMs } = (await historyOf(host, name)) ?? {};
+  const hash = createHash("sha256").update(JSON.stringify([dataId, usedAtMs]));
+  // A file that cannot be listed must not prevent the restore of a damaged volume.
+  await runProgram(["find", volume.path, "-printf", String.raw`%C@ %s %P\0`], {
+    signal: host.signal,
+    output: (bytes) => void hash.update(bytes),
+  });
+  return hash.digest("hex");
+}
+
+/**
+ * Rejects with `conflict` if the volume is in use, or no longer has this fingerprint. What an earlier attempt has begun
+ * to delete may be deleted, because no task can have started on it.
+ */
+export async function checkDeletable(host: Host, volume: string, fingerprint: string): Promise<void> {
+  const isDeleted = (await historyOf(host, volume))?.isDeleted === true;
+  if (!isDeleted && (await fingerprintData(host, volume)) !== fingerprint)
+    throw new DavitError(
+      "conflict",
+      "there is no space for both the new and the present data, and --delete-previous does not delete the present data, because the volume has been used or changed since the command was given",
+      {
+        kind: "data_changed",
+        hint: "free some space on the node. If the present data may go, scale the volume's services to 0 and run the command again",
+      },
+    );
+  await checkUnused(host, volume);
+  host.signal.throwIfAborted();
+}
+
+async function historyOf({ volumes }: VolumeOperationDeps, name: string): Promise<DataHistory | undefined> {
+  const volume = await volumes.inspect(name);
+  return volume && (await new HistoryFiles(createVolumeDisk()).read(volume))?.history;
+}
+
+/** Call `checkDeletable` first. */
 export async function deletePreviousData(host: VolumeOperationDeps, volume: string): Promise<void> {
   const argv = ["find", await dataPathOf(host, volume), "-mindepth", "1", "-delete"];
   await markAsDeleted(host, volume);

@@ -1,7 +1,7 @@
-// Warns of volumes that both a global service and another service mount. The global service has a separate volume on
+// Warns of volumes that both a global service and another service have mounted. The global service has a separate volume on
 // each node, so it sees the other service's data on only one node. Pure.
 
-import { isGlobalService } from "../../facts/tied-nodes.ts";
+import { isGlobalService, tiedNodesOf } from "../../facts/tied-nodes.ts";
 import { isNodeLocalVolume, type ServiceSpec, type VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 
@@ -17,18 +17,21 @@ export function globalVolumeWarnings(
       (service) => isGlobalService(service) !== isGlobalService(spec) && volumeNamesOf(service).includes(name),
     );
     const settings = [...state.volume.values(), ...declaredVolumes].find((candidate) => candidate.name === name);
-    if (
-      other === undefined ||
-      settings === undefined ||
-      !isNodeLocalVolume(settings) ||
-      "device" in settings.driverOpts
-    )
-      return [];
+    if (settings === undefined || !isNodeLocalVolume(settings) || "device" in settings.driverOpts) return [];
+    if (other === undefined) return formerlyGlobalWarnings(state, spec, name);
     const [globalService, nonGlobalService] = isGlobalService(spec) ? [spec, other] : [other, spec];
     // If both services are in one stack, the warning is returned only for the global service.
     if (spec === nonGlobalService && globalService.stack === nonGlobalService.stack) return [];
     return `volume ${name} has separate data on each node, because the global service ${globalService.name} mounts it. ${nonGlobalService.name} stays on the node with its own data, and the volume cannot move or get a second copy. If ${globalService.name} needs only that data, make it a replicated service`;
   });
+}
+
+function formerlyGlobalWarnings(state: State, spec: ServiceSpec, name: string): readonly string[] {
+  const pin = state.volumePin.get(state.volume.values().find((volume) => volume.name === name)?.id ?? "");
+  if (isGlobalService(spec) || pin === undefined || pin.nodeIds.length < 2 || tiedNodesOf(pin).length > 0) return [];
+  return [
+    `volume ${name} has separate data on ${pin.nodeIds.length} nodes, and ${spec.name} gets only that of the node on which it starts. To choose the node: davit volume use ${name} --node NODE`,
+  ];
 }
 
 function volumeNamesOf({ template }: ServiceSpec): readonly string[] {

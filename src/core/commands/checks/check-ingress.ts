@@ -17,7 +17,7 @@ import { isPort } from "../../model/published-port.ts";
 import { isJobMode, type ServiceSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
-const INGRESS_PORTS = [80, 443];
+export const INGRESS_PORTS: readonly number[] = [80, 443];
 
 /** Returns the errors in a service's own routes. */
 export function validateIngress(spec: ServiceSpec): readonly ValidationError[] {

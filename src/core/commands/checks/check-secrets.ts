@@ -79,11 +79,13 @@ export function validateStackSecrets(
       continue;
     }
     const suggestion = closestMatch(name, storedSecrets.keys());
+    // A shared secret of this name would need a grant.
+    const isOwn = name.startsWith(`${stack}_`) && confinedPatternsOf(state, stack).length > 0;
     errors.push({
       code: "not_found",
       where: `secrets.${name}`,
       message: `there is no secret '${name}'${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
-      hint: `create it: davit secret create ${name}`,
+      hint: `create it: davit secret create ${isOwn ? `--stack ${stack} ${name} FILE` : name}`,
     });
   }
   return errors;

@@ -1,7 +1,7 @@
 // Warns if a deployment replaces or removes the volume that a service mounts at a path, because the service then starts
 // without its data. Pure.
 
-import type { Mount, VolumeMount } from "../../model/mounts.ts";
+import { unmountedPathWarning } from "../../facts/changed-volumes.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
@@ -19,19 +19,4 @@ export function swappedVolumeWarnings(state: State, { services, volumes }: Stack
       return `${name} gets the volume ${after.volume} instead of ${before.volume} at ${before.target}. Its data so far stays in ${before.volume}, and is not copied`;
     });
   });
-}
-
-/** Warns that a volume's path has no volume among `mounts`, as after a typo in that path. */
-export function unmountedPathWarning(
-  service: string,
-  { volume, target, readOnly }: VolumeMount,
-  mounts: readonly Mount[],
-): string | undefined {
-  const asFolder = (path: string): string => path.replace(/\/*$/, "/");
-  const covering = mounts.filter((mount) => asFolder(target).startsWith(asFolder(mount.target)));
-  const isSame = (mount: Mount): boolean =>
-    mount.kind === "volume" && mount.volume === volume && asFolder(mount.target) === asFolder(target);
-  if (covering.some(isSame) || (readOnly && covering.length === 0)) return undefined;
-  const consequence = covering.length === 0 ? ", and what the service writes at that path is lost with each task" : "";
-  return `${service} no longer has the volume ${volume} at ${target}. Its data so far stays in ${volume}${consequence}`;
 }

@@ -41,11 +41,11 @@ export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
 }
 
 /**
- * True if the stack that created the network no longer uses it, but other stacks do. Any stack may then define the
- * network.
+ * True if the stack that created the network no longer uses it, but other stacks do, or if no stack is known to
+ * have defined it. Any stack may then define the network.
  */
 function isUnusedByOwner(state: State, network: Network): boolean {
-  return network.external && !stacksUsing(state, network).has(network.stack);
+  return network.external && (network.isKeptForOthers !== true || !stacksUsing(state, network).has(network.stack));
 }
 
 /**

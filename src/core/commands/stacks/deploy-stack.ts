@@ -8,6 +8,7 @@ import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import type { State } from "../../model/world.ts";
 import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
+import { checkStartable } from "../checks/check-startable.ts";
 import { validateCertificateReferences } from "../certificates.ts";
 import { dashboardOf } from "../../model/dashboard.ts";
 import { findDashboardConflicts } from "../checks/check-ingress.ts";
@@ -44,6 +45,7 @@ import {
   describeVolumesOfOtherPreviews,
   removeStackVolume,
   volumesFromBeforePreview,
+  withoutOldDataOfKeptVolumes,
 } from "./deploy-volumes.ts";
 
 export type DeployResult = {
@@ -209,12 +211,13 @@ function resolveStack(
   secrets: readonly IncomingSecret[],
   context: CommandContext,
 ): StackSpec {
-  checkRequestedSize(state, desired);
+  checkRequestedSize(state, desired, context.limitedPattern);
   const spec = resolveFolderVolumes(state, desired, context.hash);
   checkAnonymousVolumeNames(state, spec, context.hash);
   const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
   context.noteSupplied?.(spec);
   context.authorizeStack?.({ ...spec, services }, secrets);
+  checkStartable(state, `deploy ${spec.name}`, services);
   if (context.isDryRun !== true) checkStoredFolders(state, spec);
   return { ...spec, services: resolveSecrets(state, { ...spec, services }, secrets) };
 }
@@ -269,14 +272,16 @@ export function removeStack(input: {
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
     const earlierData = volumesFromBeforePreview(deploy, volumes);
-    const removedVolumes = volumes
+    const candidates = volumes
       .filter(({ name, isDeclaredExternal }) => isDeclaredExternal !== true && !input.keptVolumes?.includes(name))
       .filter(({ name }) => !earlierData.includes(name))
+      .filter((volume) => !volume.external || findMountingServiceOutsideStack(deploy, volume) === undefined)
       .filter((volume) =>
         input.volumes === "unshared"
           ? !volume.external && findMountingServiceOutsideStack(deploy, volume) === undefined
           : input.volumes,
       );
+    const removedVolumes = withoutOldDataOfKeptVolumes(candidates);
     const keptVolumes = volumes.filter((volume) => !removedVolumes.includes(volume));
     removeSecrets(deploy, removedVolumes);
     removeNamedConfigs(deploy);

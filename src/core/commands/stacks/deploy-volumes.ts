@@ -173,6 +173,19 @@ export function volumesFromBeforePreview(
 }
 
 /**
+ * Of the volumes that a stack's removal would remove, leaves out replaced data unless the data that replaced it is
+ * deleted too. Replaced data has its volume's stack, which for an external volume is only the first that mounted it.
+ */
+export function withoutOldDataOfKeptVolumes(volumes: readonly Volume[]): readonly Volume[] {
+  const deleted = new Map(volumes.flatMap((volume) => (volume.external ? [] : [[volume.name, volume]])));
+  const goesWithOriginal = ({ originalName }: Volume): boolean => {
+    const original = deleted.get(originalName ?? "");
+    return originalName === undefined || (original !== undefined && goesWithOriginal(original));
+  };
+  return volumes.filter(goesWithOriginal);
+}
+
+/**
  * Says what becomes of the volumes that a stack's removal keeps. A preview's volumes still expire, unless this removal
  * is the expiry (`"unshared"`).
  */
@@ -188,8 +201,9 @@ export function describeKeptVolumes(
       : volumes.find(({ expiresAtMs }) => expiresAtMs !== undefined)?.expiresAtMs;
   const expires = ({ name, external, isDeclaredExternal }: Volume): boolean =>
     expiryMs !== undefined && !external && isDeclaredExternal !== true && !earlierData.includes(name);
+  const expiringVolumes = new Set(withoutOldDataOfKeptVolumes(volumes.filter(expires)));
   const [staying, expiring] = [false, true].map((value) =>
-    volumes.flatMap((volume) => (expires(volume) === value ? volume.name : [])).join(", "),
+    volumes.flatMap((volume) => (expiringVolumes.has(volume) === value ? volume.name : [])).join(", "),
   );
   const lines = staying === "" ? [] : [`these volumes stay: ${staying}`];
   if (expiryMs !== undefined && expiring !== "")

@@ -4,7 +4,8 @@ import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
 import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
 import { declaredVolumeName, nonTemplateVolumes } from "../../facts/per-replica-volumes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
-import type { Change } from "../../model/records.ts";
+import { tiedNodesOf } from "../../facts/tied-nodes.ts";
+import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
@@ -14,6 +15,7 @@ import { hostFolderWarning } from "../checks/check-host-folders.ts";
 import type { CommandContext } from "../command.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
+import { isMountedOnlyGlobally } from "../volumes/volume-users.ts";
 
 /**
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
@@ -83,7 +85,18 @@ export function backupWarnings(before: State, changes: readonly Change[], spec: 
   applyChanges(state, changes);
   return [...state.volume.values()]
     .filter(({ name }) => names.has(name))
-    .flatMap((volume) =>
-      backupSettingsErrors(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
-    );
+    .flatMap((volume) => [
+      ...backupSettingsErrors(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
+      ...globalBackupWarning(state, volume),
+    ]);
+}
+
+/** `backupSettingsErrors` sees the separate data of a global service only after its tasks have been placed. */
+function globalBackupWarning(state: State, volume: Volume): readonly string[] {
+  const pin = state.volumePin.get(volume.id);
+  if (volume.backup?.schedule === undefined || !isMountedOnlyGlobally(state, volume)) return [];
+  if (pin !== undefined && (pin.nodeIds.length > 1 || tiedNodesOf(pin).length > 0)) return [];
+  return [
+    `volume ${volume.name} cannot be backed up once its global service runs on a second node: use x-davit.per_replica instead of a global service`,
+  ];
 }

@@ -2,11 +2,10 @@
 // returns to its previous version. Versions belong to the same deployment if they have the same creation time. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
+import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
-import type { ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { unmountedPathWarning } from "../checks/check-swapped-volumes.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
@@ -52,18 +51,6 @@ export function rollbackStack(name: string): Command<DeployResult> {
     restartDependents(state, changeSet, reverted, context);
     return changeSet.finish({ stack: name, steps, warnings });
   };
-}
-
-/** Warns if the earlier version mounts no volume at a path, or a different one, whose data may be outdated. */
-export function changedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
-  return current.template.container.mounts.flatMap((mount) => {
-    const earlier = target.template.container.mounts.find((candidate) => candidate.target === mount.target);
-    if (mount.kind !== "volume") return [];
-    if (earlier?.kind !== "volume")
-      return unmountedPathWarning(current.name, mount, target.template.container.mounts) ?? [];
-    if (earlier.volume === mount.volume) return [];
-    return `${current.name} uses the volume ${earlier.volume} again instead of ${mount.volume}. What it has written since stays in ${mount.volume}`;
-  });
 }
 
 /**

@@ -83,13 +83,13 @@ export function backupSecrets(
     Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(findSecretByName(state, name)?.value ?? "");
       if (value !== undefined) return [variable, decrypt(value.sealed)];
-      const restoreHint =
+      const advice =
         name === PASSWORD_SECRET
-          ? `. If davit had generated it, and it was lost in a restore of the coordinator, davit volume backup ${volume.name} generates it again. For the backups of an earlier cluster, restore that cluster: see davit help backup`
-          : "";
+          ? `davit volume backup ${volume.name} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give their password to davit secret create ${name}, or restore that cluster: see davit help backup`
+          : `Create it: davit secret create ${name}`;
       throw new DavitError(
         "not_found",
-        `the backups of ${volume.name} need the secret ${name}, which does not exist. Create it: davit secret create ${name}${restoreHint}`,
+        `the backups of ${volume.name} need the secret ${name}, which does not exist. ${advice}`,
       );
     }),
   );

@@ -17,7 +17,7 @@ import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { backupRecordOf, withLastUsedBackupSettings, repositoryOf, volumeEvent } from "./volume-backups.ts";
-import { mustWaitForTransfer } from "./volume-transfers.ts";
+import { mustWaitForTransfer } from "./transfer-stages.ts";
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
@@ -172,7 +172,8 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   // A backup waits while it is unclear which node has the newest data, because
   // backups of outdated data could push good ones out of the repository.
   const blockReason = volumeBlockReason(state, volume);
-  if (blockReason !== undefined && run.kind === "backup") return { kind: "wait", reason: blockReason.reason };
+  if (blockReason !== undefined && run.kind === "backup")
+    return { kind: "wait", reason: `${blockReason.reason} (davit status says how to end the hold)` };
   const transferReason = "a transfer of its data is in progress";
   if (mustWaitForTransfer(world, record.id, [nodeId])) return { kind: "wait", reason: transferReason };
   // A restore cannot run during a transfer. If it waited as long as the transfer, it would block the scheduled backups.

@@ -3,6 +3,7 @@
 // No task is placed on a node with an old copy, so an empty volume must first replace that copy. Pure.
 
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
+import { hasOtherDataOn } from "../../facts/volume-replicas.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
@@ -28,7 +29,10 @@ export function planEmptyStart(world: World, nowMs: number, volume: Volume): Emp
   if (volumesWithoutData.length === 0 || isMountedByGlobalService(state, volume)) return undefined;
   const ids = volumesWithoutData.map(({ id }) => id);
   const candidates = [...state.node.values()]
-    .filter(({ id }) => targetNodeProblem(world, nowMs, ids, id) === undefined)
+    .filter(
+      ({ id }) =>
+        !hasOtherDataOn(state, volumesWithoutData, id) && targetNodeProblem(world, nowMs, ids, id) === undefined,
+    )
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ id: nodeId }) => ({
       nodeId,

@@ -4,6 +4,7 @@
 // records its origin (where its data came from), and the earlier backups are kept whenever the origin differs or is
 // lost. Pure.
 
+import { snapshotsSince } from "../../facts/unrecorded-snapshots.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Change } from "../../model/records.ts";
@@ -26,6 +27,15 @@ export function hasSameOriginAsLastBackup(state: State, id: VolumeId, nodeId: No
 }
 
 /**
+ * Whether a new backup may push out the last one. davit 0.2.0 did not record a restore, a promotion or `volume forget`,
+ * so any of its backups may have data that the volume lacks.
+ */
+export function continuesLastBackup(state: State, id: VolumeId, nodeId: NodeId): boolean {
+  const { origin, isOriginAssumed } = state.volumeBackup.get(id)?.lastBackup ?? {};
+  return origin !== undefined && isOriginAssumed !== true && hasSameOriginAsLastBackup(state, id, nodeId);
+}
+
+/**
  * Returns the changes that let a volume's backups continue although its origin changes. Call it only if the data keeps
  * every write that it had on the node `from`.
  */
@@ -38,26 +48,61 @@ export function updateLastBackupOrigin(
   const record = state.volumeBackup.get(id);
   if (record?.lastBackup === undefined || !hasSameOriginAsLastBackup(state, id, from)) return [];
   const { isNotedOnNode: _isNoted, ...lastBackup } = record.lastBackup;
-  return [{ op: "put", kind: "volumeBackup", record: { ...record, lastBackup: { ...lastBackup, origin } } }];
+  const assumed = lastBackup.origin === undefined && { isOriginAssumed: true as const };
+  return [
+    { op: "put", kind: "volumeBackup", record: { ...record, lastBackup: { ...lastBackup, ...assumed, origin } } },
+  ];
 }
 
 /**
- * Returns the backups that the next backup must not remove. `snapshots` lists the repository's complete snapshots, and
+ * Returns the backups that the next backup must not remove. `snapshots` lists the repository's snapshots, and
  * is undefined if the last backup had the same data and repository. `--force` ends a protection only if an earlier
  * backup has recorded it (`keptBackups`) and told the user. It does not prevent a new protection, because users also
- * pass that flag for other reasons.
+ * pass that flag for other reasons. `seemsSameData` also holds if only davit 0.2.0 could have changed the data.
  */
 export function backupsToKeep(
-  { lastBackup, keptBackups, run }: VolumeBackup,
-  isSameData: boolean,
+  { id: ownId, lastBackup, keptBackups, run }: VolumeBackup,
+  { isSameData, seemsSameData }: { readonly isSameData: boolean; readonly seemsSameData: boolean },
   snapshots: readonly Snapshot[] | undefined,
 ): KeptBackups | undefined {
   const newest = snapshots?.at(-1);
   if (snapshots === undefined || (isSameData && newest?.id === lastBackup?.snapshot))
     return run?.isForced === true ? undefined : keptBackups;
-  return newest && { snapshot: newest.id, untilMs: newest.atMs };
+  if (newest === undefined) return undefined;
+  const unrecorded = snapshotsSince(snapshots, lastBackup?.snapshot);
+  const kept = keptUpTo(
+    newest,
+    unrecorded.some(({ volumeId }) => volumeId !== ownId) || keptBackups?.mayBeForeign === true,
+  );
+  const hasOtherReason =
+    unrecorded.length > 0 || (keptBackups !== undefined && keptBackups.isOnlyForOldVersion !== true);
+  return seemsSameData && kept.mayBeForeign !== true && !hasOtherReason ? { ...kept, isOnlyForOldVersion: true } : kept;
 }
 
-export function keptBackupsNote(volume: string, { snapshot }: KeptBackups): string {
-  return `backup ${snapshot} and older ones may have data that the volume lacks, so the setting 'keep' does not delete them. To let it delete them, force one more backup: davit volume backup ${volume} --force`;
+/** Extends the protection to the snapshots that a backup has found. `largerSnapshot` is the newer of the two. */
+export function keptAfterBackup(
+  before: KeptBackups | undefined,
+  {
+    foreignSnapshot,
+    largerSnapshot = foreignSnapshot,
+  }: { readonly foreignSnapshot?: Snapshot; readonly largerSnapshot?: Snapshot | undefined },
+): KeptBackups | undefined {
+  if (largerSnapshot === undefined) return before;
+  return keptUpTo(largerSnapshot, foreignSnapshot !== undefined || before?.mayBeForeign === true);
+}
+
+function keptUpTo({ id, atMs, isIncomplete }: Snapshot, mayBeForeign: boolean): KeptBackups {
+  return { snapshot: id, untilMs: atMs, ...(isIncomplete && { isIncomplete }), ...(mayBeForeign && { mayBeForeign }) };
+}
+
+export function keptBackupsNote(volume: string, { snapshot, isIncomplete, mayBeForeign }: KeptBackups): string {
+  const condition =
+    mayBeForeign === true
+      ? "If no other cluster needs them, you can let it delete them with"
+      : "To let it delete them, force";
+  const backups =
+    isIncomplete === true
+      ? `an incomplete backup and older ones (see davit volume snapshots ${volume})`
+      : `backup ${snapshot} and older ones`;
+  return `${backups} may have data that the volume lacks, so the setting 'keep' does not delete them. ${condition} one more backup: davit volume backup ${volume} --force`;
 }

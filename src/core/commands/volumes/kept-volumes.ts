@@ -57,10 +57,11 @@ export function nodesWithKeptData(state: State, name: string): readonly string[]
 /** Returns the warning for a new volume whose name has kept data, or undefined if there is none. */
 export function keptDataWarning(state: State, name: string): string | undefined {
   const [cluster] = state.cluster.values();
-  const [nodeId] = cluster?.removedVolumesWithData?.find((kept) => kept.name === name)?.nodeIds ?? [];
-  if (nodeId === undefined || volumeExists(state, name)) return undefined;
-  const node = nodeName(state, nodeId);
-  return `an earlier volume ${name} was removed without its data, which is still on ${node}. On another node the volume starts empty. To use that data, run davit volume use ${name} --node ${node} once the service has started`;
+  const nodeIds = cluster?.removedVolumesWithData?.find((kept) => kept.name === name)?.nodeIds ?? [];
+  const nodes = nodeIds.map((id) => nodeName(state, id));
+  const [node] = nodes;
+  if (node === undefined || volumeExists(state, name)) return undefined;
+  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. On another node the volume starts empty. To use that data, run davit volume use ${name} --node ${node} once the service has started`;
 }
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */

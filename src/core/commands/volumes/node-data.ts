@@ -100,11 +100,21 @@ function removeNodeFromPin(
 }
 
 /** Returns a change that saves a volume pin, or deletes it if it lists no node. */
-export function putPin({ createdOnNodeIds = [], staleNodeIds = [], ...pin }: VolumePin): PinChange {
+export function putPin({
+  createdOnNodeIds = [],
+  staleNodeIds = [],
+  givenUpOn = [],
+  otherDataNodeIds = [],
+  ...pin
+}: VolumePin): PinChange {
   if (pin.nodeIds.length + staleNodeIds.length === 0 && pin.conflict === undefined)
     return { op: "delete", kind: "volumePin", id: pin.id };
+  const stillGivenUpOn = givenUpOn.filter(({ nodeId }) => staleNodeIds.includes(nodeId));
+  const stillOther = otherDataNodeIds.filter((id) => !pin.nodeIds.includes(id) && !staleNodeIds.includes(id));
   const record: VolumePin = {
     ...pin,
+    ...(stillOther.length === 0 ? {} : { otherDataNodeIds: stillOther }),
+    ...(stillGivenUpOn.length === 0 ? {} : { givenUpOn: stillGivenUpOn }),
     ...(createdOnNodeIds.length === 0 ? {} : { createdOnNodeIds }),
     ...(staleNodeIds.length === 0 ? {} : { staleNodeIds }),
   };
@@ -126,6 +136,8 @@ export function repin(
     lineage,
     conflict,
     staleUsedAtMs,
+    givenUpOn,
+    otherDataNodeIds,
   }: VolumePin,
   targetNodeId: NodeId | undefined,
   generation: string,
@@ -141,7 +153,18 @@ export function repin(
     hasReplacedData: true,
     lineage: nextLineage(generation, lineage, ...reportedLineages, ...(conflict?.lineages ?? [])),
     ...(staleUsedAtMs === undefined ? {} : { staleUsedAtMs }),
+    ...(givenUpOn === undefined ? {} : { givenUpOn }),
+    ...(otherDataNodeIds === undefined ? {} : { otherDataNodeIds }),
   };
+}
+
+/**
+ * Notes that the current data is about to be given up for data that lacks its writes after `sinceMs`. Call it before
+ * `repin`. `davit status` reports these writes once their node answers.
+ */
+export function withDataGivenUp(pin: VolumePin, sinceMs: number | undefined): VolumePin {
+  const added = pin.nodeIds.map((nodeId) => ({ nodeId, ...(sinceMs !== undefined && { sinceMs }) }));
+  return { ...pin, givenUpOn: [...(pin.givenUpOn ?? []), ...added] };
 }
 
 /**
@@ -245,7 +268,7 @@ export function volumesOnRemovedNodes(state: State): readonly string[] {
 export function awaitVolumesOf(state: State, node: Node): Change {
   const cluster = clusterOf(state);
   const others = (cluster.unreportedHosts ?? []).filter(
-    (other) => other.name !== node.name || other.hasJoinedAfterBackup === true,
+    (other) => other.name !== node.name || (other.hasJoinedAfterBackup ?? other.wasRemoved) === true,
   );
   return { op: "put", kind: "cluster", record: { ...cluster, unreportedHosts: [...others, unreportedHostOf(node)] } };
 }
@@ -295,6 +318,9 @@ export function reassignVolumeData(
           ...(pin.tiedNodeIds && { tiedNodeIds: withNewId(pin.tiedNodeIds) }),
           createdOnNodeIds: withNewId(pin.createdOnNodeIds),
           staleNodeIds: withNewId(pin.staleNodeIds),
+          givenUpOn: (pin.givenUpOn ?? []).map((entry) =>
+            entry.nodeId === removedNode.id ? { ...entry, nodeId: newNodeId } : entry,
+          ),
         }),
       );
       if (isPinnedHere) found.push(volume.name);

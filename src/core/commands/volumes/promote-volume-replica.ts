@@ -18,13 +18,16 @@ import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import { matchesStack } from "../../model/stack-name.ts";
+import type { VolumeBackup } from "../../model/volume-backup.ts";
+import type { VolumePin } from "../../model/volume-pin.ts";
 import type { VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { unfinishedSyncAdvice } from "../../problems/data-advice.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { putPin, repin } from "./node-data.ts";
+import { endRestore } from "./end-restores.ts";
+import { putPin, repin, withDataGivenUp } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { nodeName } from "./volume-deletions.ts";
 import { mountedTogether } from "./volume-users.ts";
@@ -72,7 +75,10 @@ export function promoteVolumeReplica(
     const isPrimaryDataMissing = isDataReportedMissing || state.volumePin.get(volume.id)?.isMissing === true;
     if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready" && !isPrimaryDataMissing)
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
-        hint: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
+        hint:
+          world.presence.get(replica.nodeId) === "ready"
+            ? `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`
+            : `nothing needs to be promoted: ${nodeName(state, replica.nodeId)}, which does not answer, has only the second copy`,
       });
     // The services may mount a second volume whose data is on another node. The promotion is allowed anyway, or the
     // user's only option would be an empty volume. The user can move both volumes to one node afterwards.
@@ -201,20 +207,38 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     const pin = state.volumePin.get(volumeId);
     if (volume === undefined || pin === undefined) continue;
     const next = repin(
-      { ...pin, createdOnNodeIds: pin.isMissing === true ? [] : pin.nodeIds },
+      { ...withDataGivenUp(pin, replica.snapshotAtMs), createdOnNodeIds: pin.isMissing === true ? [] : pin.nodeIds },
       nodeId,
       `${nodeId}-${nowMs}`,
     );
     // Keep the flag if the volume was reset to empty before this replica was made: the replica lacks the old data too.
     const wasResetToEmpty =
       pin.wasResetToEmpty === true && pin.nodeIds.length > 0 && replica.isSourceAbandoned !== true;
-    changeSet.addChange(putPin({ ...next, createdOnNodeIds: [nodeId], ...(wasResetToEmpty && { wasResetToEmpty }) }));
+    const skippedBackup = backupNewerThan(replica, state.volumeBackup.get(volumeId), nowMs);
+    changeSet.addChange(
+      putPin({
+        ...next,
+        ...(skippedBackup && { skippedBackup }),
+        createdOnNodeIds: [nodeId],
+        ...(wasResetToEmpty && { wasResetToEmpty }),
+      }),
+    );
+    endRestore(state, changeSet, volume);
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
-    const hasNewerBackup = (state.volumeBackup.get(volumeId)?.lastBackup?.atMs ?? 0) > (replica.snapshotAtMs ?? 0);
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
-    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}, which is ${ageText} old: data written since is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}${hasNewerBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}, which is ${ageText} old: data written since is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}${skippedBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
     changeSet.addEvent({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);
+}
+
+function backupNewerThan(
+  { snapshotAtMs = 0 }: VolumeReplica,
+  record: VolumeBackup | undefined,
+  promotedAtMs: number,
+): VolumePin["skippedBackup"] {
+  const backup = record?.newerBackup ?? record?.lastBackup;
+  if (backup === undefined || backup.atMs <= snapshotAtMs) return undefined;
+  return { snapshot: backup.snapshot, newerByMs: backup.atMs - snapshotAtMs, promotedAtMs };
 }

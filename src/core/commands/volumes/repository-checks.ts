@@ -3,6 +3,8 @@
 // only at the first scheduled backup. Pure.
 
 import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
+import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { NO_REPOSITORY_PATTERN } from "../../facts/volume-backups.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
@@ -12,16 +14,13 @@ import { findSecretByName } from "../stacks/stack-secrets.ts";
 import { ownsRepository } from "./backup-ownership.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
 import { backupRecordOf, volumeEvent } from "./volume-backups.ts";
+import { describeBackupFailure } from "./earlier-backups-advice.ts";
 
 /**
  * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep
  * failing.
  */
 const RECHECK_INTERVAL_MS = 900_000;
-
-/** Matches restic's errors for a location that is readable but has no repository yet. */
-const NO_REPOSITORY_PATTERN =
-  /config.*no such file or directory|(file|repository|specified key|specified bucket) does not exist/i;
 
 /**
  * Returns a key that changes whenever an input of the check changes. Returns undefined if the volume has no backup
@@ -35,7 +34,9 @@ export function repositoryCheckKey(state: State, volume: Volume): string | undef
     return secret && [secret.id, secret.index];
   });
   const isRepositoryOwned = ownsRepository(backupRecordOf(state, volume.id), repository);
-  return JSON.stringify([repository, Object.keys(secretEnv), secrets, isRepositoryOwned]);
+  // After a move or a promotion, the new node may lack the mounted share, or a firewall may block it.
+  const [nodeId] = dataNodesOf(state.volumePin.get(volume.id));
+  return JSON.stringify([repository, Object.keys(secretEnv), secrets, isRepositoryOwned, nodeId]);
 }
 
 /**
@@ -58,7 +59,9 @@ export function isRepositoryCheckDue(state: State, volume: Volume, nowMs: number
 export function repositoryCheckFailure(state: State, volume: Volume): string | undefined {
   const { repositoryCheck: check, lastFailures } = backupRecordOf(state, volume.id);
   if (check?.failure === undefined || lastFailures?.backup !== undefined) return undefined;
-  return check.settingsKey === repositoryCheckKey(state, volume) ? check.failure : undefined;
+  return check.settingsKey === repositoryCheckKey(state, volume)
+    ? describeBackupFailure(state, volume, { ...check, message: check.failure })
+    : undefined;
 }
 
 /**
@@ -67,7 +70,11 @@ export function repositoryCheckFailure(state: State, volume: Volume): string | u
  */
 export function listingFailure({ usedSettings }: VolumeBackup, repository: string, reason: string): string | undefined {
   if (usedSettings?.repository !== repository && NO_REPOSITORY_PATTERN.test(reason)) return undefined;
-  return `${repository} cannot be read: ${reason}`;
+  const advice =
+    repository.startsWith("/") && NO_REPOSITORY_PATTERN.test(reason)
+      ? `. Mount that folder on the volume's node. If the backups are on a node that the volume has left, set the repository to NODE:${repository}`
+      : "";
+  return `${repository} cannot be read: ${reason}${advice}`;
 }
 
 /** Stores the result of a check, unless a backup or restore has begun since the check started. */
@@ -84,7 +91,11 @@ export function recordRepositoryCheck(
     changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, repositoryCheck: check } });
     if (check.failure !== undefined && repositoryCheckFailure(state, volume) === undefined)
       changeSet.addEvent(
-        volumeEvent(volume, "volume.backup_blocked", `volume ${volume.name} cannot be backed up: ${check.failure}`),
+        volumeEvent(
+          volume,
+          "volume.backup_blocked",
+          `volume ${volume.name} cannot be backed up: ${describeBackupFailure(state, volume, { ...check, message: check.failure })}`,
+        ),
       );
     return changeSet.finish(undefined);
   };

@@ -4,7 +4,7 @@
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
-import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
+import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { clusterOf } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Node, Volume } from "../../model/records.ts";
@@ -14,10 +14,12 @@ import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-feat
 import { ChangeSet } from "../change-set.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { findByNameOrId } from "../resolve.ts";
+import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { cancelDeletionOn, checkNoPendingDeletion } from "./volume-deletions.ts";
-import { volumesToSwitch } from "./volume-transfers.ts";
-import { isMountedOnlyGlobally } from "./volume-users.ts";
+import { volumesToSwitch } from "./volume-groups.ts";
+import { putNewImport } from "./volume-transfers.ts";
+import { isMountedOnlyGlobally, mountsVolume } from "./volume-users.ts";
 import { switchData } from "./volumes.ts";
 
 export type UseVolumeDataInput = {
@@ -87,7 +89,7 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       });
     checkServicesFit(world, context.nowMs, volumes, node, prefix);
     return requestedVolume === volume
-      ? useOldCopy(state, context, { volume, volumes, node }, prefix)
+      ? useOldCopy(world, context, { volume, volumes, node }, prefix)
       : useReplacedData(state, context, { volume, replaced: requestedVolume, node }, prefix);
   };
 }
@@ -109,7 +111,7 @@ function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[
 }
 
 function useOldCopy(
-  state: State,
+  { state, presence }: World,
   { nowMs, newId }: CommandContext,
   { volume, volumes, node }: { readonly volume: Volume; readonly volumes: readonly Volume[]; readonly node: Node },
   prefix: string,
@@ -135,6 +137,7 @@ function useOldCopy(
       generation: newId(),
       nowMs,
       isKnownToHaveData: true,
+      isInformedChoice: dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
     });
     const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until you run davit volume prune`;
     changeSet.addEvent({ type: "volume.located", subject: { kind: "volume", id, name }, message });
@@ -159,23 +162,34 @@ function useReplacedData(
   const blockReason = volumeBlockReason(state, volume);
   if (blockReason !== undefined)
     throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
+  const users = [...state.service.values()].filter((service) => mountsVolume(state, service, replaced));
+  if (users.length > 0)
+    throw new DavitError(
+      "in_use",
+      `${prefix}: it is used by ${users
+        .map((service) => service.name)
+        .sort()
+        .join(", ")}`,
+      {
+        hint: "first remove those services with davit service rm. The data stays",
+      },
+    );
+  checkNotPaused(state, { volume, node }, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   const { id, name } = volume;
   const [replacedNodeId] = dataNodesOf(state.volumePin.get(id));
   const changeSet = new ChangeSet();
-  changeSet.addChange({
-    op: "put",
-    kind: "volumeTransfer",
-    record: {
+  endRestore(state, changeSet, volume);
+  changeSet.addChange(
+    putNewImport(state, {
       id: newId(),
       volumeIds: [id],
       to: node.id,
       startedAtMs: nowMs,
-      isLocked: true,
       undoFromVolume: replaced.name,
       ...(replacedNodeId === undefined ? {} : { replacedNodeId }),
-    },
-  });
+    }),
+  );
   const message = `volume ${name} gets the data of ${replaced.name} back on ${node.name}`;
   changeSet.addEvent({ type: "volume.importing", subject: { kind: "volume", id, name }, message });
   return changeSet.finish(volume);

@@ -1,15 +1,21 @@
 // Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
+import type { ErrorKind } from "../../../contract/constants.ts";
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import {
   DAMAGE_ADVICE,
   failurePeriodOf,
   indicatesRepositoryDamage,
+  lastBackupWarnings,
   PREVIOUS_DATA_WARNING,
 } from "../../facts/volume-backups.ts";
-import { checkDeletesOnlyCurrentData, hasOnlyStaleOrReplicaData } from "../../facts/volume-replicas.ts";
-import { transferOf } from "../../facts/volume-transfers.ts";
+import {
+  checkDeletesOnlyCurrentData,
+  checkNoOtherData,
+  hasOnlyStaleOrReplicaData,
+} from "../../facts/volume-replicas.ts";
+import { checkNotPaused, restoreInProgressHint, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
@@ -22,6 +28,7 @@ import type {
   BackupSource,
   DataOrigin,
   KeptBackups,
+  RetentionPause,
   SnapshotSize,
   VolumeBackup,
 } from "../../model/volume-backup.ts";
@@ -32,6 +39,8 @@ import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { releaseBackupRepositories, ownsRepository } from "./backup-ownership.ts";
 import { unclaimedVolume } from "./backup-sources.ts";
+import { describeBackupFailure } from "./earlier-backups-advice.ts";
+import { endRestore } from "./end-restores.ts";
 import { putPin } from "./node-data.ts";
 import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
 import { abandonVolumeData } from "./volumes.ts";
@@ -109,6 +118,8 @@ export type RestoreInput = BackupCommandInput & {
   /** The backups to read. Defaults to the volume's own. */
   readonly source?: BackupSource | undefined;
   readonly deletePrevious?: boolean | undefined;
+  /** The fingerprint of the data that `deletePrevious` may delete. Without it nothing is deleted. */
+  readonly deletableFingerprint?: string | undefined;
   readonly isConnected: (id: NodeId) => boolean;
 };
 
@@ -146,7 +157,7 @@ export function restoreNewVolume(input: RestoreInput & { readonly source: Backup
  */
 export function restoreVolume(input: RestoreInput): Command<Volume> {
   return (state, context) => {
-    const { ref, snapshot, source, node: nodeRef, worldOf } = input;
+    const { ref, snapshot, source, node: nodeRef, worldOf, deletableFingerprint } = input;
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const prefix = `cannot restore ${volume.name}`;
     const before = backupRecordOf(state, volume.id);
@@ -175,6 +186,8 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       importInput,
       "restore",
     );
+    checkNotPaused(state, target, prefix);
+    checkNoOtherData(state, target, prefix);
     if (input.deletePrevious === true) checkDeletesOnlyCurrentData(state, target, prefix);
     const replaced = primaryNodeId === "" ? {} : { replacedNodeId: primaryNodeId };
     const run = { kind: "restore", nodeId: target.node.id, snapshot, ...replaced, ...(source && { source }) } as const;
@@ -184,10 +197,37 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     return requestRun(
       isRunOnDisconnectedNode && activeRun.kind === "restore" ? recordWithoutRun : before,
       volume,
-      input.deletePrevious === true ? { ...run, mayDeletePrevious: true } : run,
+      input.deletePrevious === true
+        ? { ...run, mayDeletePrevious: true, ...(deletableFingerprint === undefined ? {} : { deletableFingerprint }) }
+        : run,
       context,
     );
   };
+}
+
+/**
+ * Ends a restore that waits or downloads. Throws `conflict` if there is none. Once the backup has arrived it is too late,
+ * because the node may already have set the previous data aside.
+ */
+export function cancelRestore(ref: string): Command<Volume> {
+  return (state) => {
+    const volume = findByNameOrId("volume", state.volume.values(), ref);
+    if (backupRecordOf(state, volume.id).run?.kind !== "restore") throw nothingToCancelError(state, volume);
+    const changeSet = new ChangeSet();
+    endRestore(state, changeSet, volume);
+    return changeSet.finish(volume);
+  };
+}
+
+function nothingToCancelError(state: State, { id, name }: Volume): DavitError {
+  const transfer = transferOf(state, id);
+  const reason =
+    transfer === undefined || transfer.from !== undefined
+      ? "none is under way"
+      : "its new data has arrived, and is being put in place";
+  return new DavitError("conflict", `cannot cancel a restore of ${name}: ${reason}`, {
+    hint: `after a restore, davit volume ls lists the previous data as ${name}.replaced-ID, and davit volume use brings it back`,
+  });
 }
 
 /** Returns the state without the volume's move if the source node does not answer. A restore first ends such a move. */
@@ -220,22 +260,26 @@ const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, bac
 
 /**
  * Saves a request for a run, unless an identical run is already active. A backup always gets a new run, because the
- * active one may have read the files before the writes that the user wants to save.
+ * active one may have read the files before the writes that the user wants to save. So does a restore that may delete
+ * other data than the active one.
  */
 function requestRun(
   before: VolumeBackup,
   volume: Volume,
-  run: Pick<BackupRun, "kind" | "nodeId" | "replacedNodeId" | "snapshot" | "source" | "isForced" | "mayDeletePrevious">,
+  run: Omit<BackupRun, "id" | "requestedAtMs">,
   { nowMs, newId }: CommandContext,
 ): CommandOutcome<Volume> {
   const { run: activeRun } = before;
   if (activeRun !== undefined && RUN_PRIORITY[activeRun.kind] >= RUN_PRIORITY[run.kind]) {
     const fields = ["kind", "snapshot", "nodeId", "source", "isForced", "mayDeletePrevious"] as const;
-    if (run.kind !== "backup" && fields.every((field) => deepEqual(activeRun[field], run[field])))
-      return unchanged(volume);
-    if (activeRun.kind !== "backup" || run.kind !== "backup")
+    const isRepeated = run.kind !== "backup" && fields.every((field) => deepEqual(activeRun[field], run[field]));
+    if (isRepeated && activeRun.deletableFingerprint === run.deletableFingerprint) return unchanged(volume);
+    if (!isRepeated && (activeRun.kind !== "backup" || run.kind !== "backup"))
       throw new DavitError("conflict", `${volume.name}: a ${activeRun.kind} of it is under way`, {
-        hint: `wait until it finishes: davit volume inspect ${volume.name}`,
+        hint:
+          activeRun.kind === "restore"
+            ? restoreInProgressHint(volume.name)
+            : `wait until it finishes: davit volume inspect ${volume.name}`,
       });
   }
   const changeSet = new ChangeSet();
@@ -283,6 +327,7 @@ export type CompletedBackup = FinishedRun & {
   readonly description: string;
   /** Warnings about settings that had no effect, such as a `before` command that did not run. */
   readonly warnings?: readonly string[];
+  readonly retentionPauses?: readonly RetentionPause[];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
   readonly lastBackupBeforeDataLoss?: SnapshotSize | undefined;
@@ -290,6 +335,7 @@ export type CompletedBackup = FinishedRun & {
   readonly origin?: DataOrigin;
   readonly hasSecondPassword?: true;
   readonly earlierSnapshots?: readonly string[];
+  readonly seenSnapshots?: readonly string[];
   readonly files?: number;
   /** The number of files that have not changed since the previous backup. */
   readonly unchangedFiles?: number;
@@ -304,7 +350,6 @@ export function recordBackup(backup: CompletedBackup): Update {
     usedSettings,
     description,
     untaggedSnapshotIds = [],
-    warnings = [],
     lastBackupBeforeDataLoss,
     keptBackups,
   } = backup;
@@ -342,14 +387,11 @@ export function recordBackup(backup: CompletedBackup): Update {
     const isRepositoryDamaged = Object.values(before.lastFailures ?? {}).some(
       ({ atMs, message }) => indicatesRepositoryDamage(message) && atMs >= (before.lastVerification?.atMs ?? 0),
     );
-    const warning = [...warnings, ...(isRepositoryDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [])]
-      .map((text) => `; warning: ${text}`)
-      .join("");
-    return saveWithEvent(
-      state,
-      record,
-      "volume.backed_up",
-      (name) => `volume ${name} is backed up: ${description}${warning}`,
+    const damage = isRepositoryDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [];
+    return saveWithEvent(state, record, "volume.backed_up", (name) =>
+      [`volume ${name} is backed up: ${description}`, ...lastBackupWarnings(name, record), ...damage].join(
+        "; warning: ",
+      ),
     );
   };
 }
@@ -364,7 +406,9 @@ function lastBackupOf(
     origin,
     hasSecondPassword,
     earlierSnapshots,
+    seenSnapshots,
     warnings = [],
+    retentionPauses = [],
   }: CompletedBackup,
   { lastBackup: previous }: VolumeBackup,
 ): NonNullable<VolumeBackup["lastBackup"]> {
@@ -377,8 +421,10 @@ function lastBackupOf(
     ...(isRewritten && { isRewritten }),
     ...(origin && { origin }),
     ...(earlierSnapshots && { isNotedOnNode: true }),
+    ...(seenSnapshots && { seenSnapshots }),
     ...(hasSecondPassword && { hasSecondPassword }),
     ...(warnings.length === 0 ? {} : { warnings }),
+    ...(retentionPauses.length === 0 ? {} : { retentionPauses }),
   };
 }
 
@@ -459,13 +505,15 @@ export function recordEmptiedVolume(volume: Volume): Update {
   };
 }
 
-/** Saves the reason why a run is waiting, so that users can see it. */
-export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: string): Update {
+/** Saves the reason why a run is waiting, so that users can see it. Undefined means that it no longer waits. */
+export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: string | undefined): Update {
   return (state) => {
     const record = state.volumeBackup.get(id);
     if (record?.run?.id !== runId || record.run.message === message) return unchanged(undefined);
     const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, run: { ...record.run, message } } });
+    const { message: _earlier, ...rest } = record.run;
+    const run = message === undefined ? rest : { ...rest, message };
+    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, run } });
     return changeSet.finish(undefined);
   };
 }
@@ -478,7 +526,7 @@ export function recordRunFailure(
   { id, runId, nowMs }: FinishedRun,
   message: string,
   isPermanent: boolean,
-  isRefusal = false,
+  errorKind?: ErrorKind,
 ): Update {
   return (state) => {
     const stored = backupRecordOf(state, id);
@@ -507,20 +555,22 @@ export function recordRunFailure(
     // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did
     // not make, because that is detected only after the snapshot has been restored.
     const mayHaveDeletedData =
-      run.mayDeletePrevious === true && (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
+      run.mayDeletePrevious === true &&
+      errorKind !== "data_changed" &&
+      (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
     const finalMessage = mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
-    const cause = mayHaveDeletedData ? "data_deleted" : isRefusal && "refused";
+    const text = {
+      message: finalMessage,
+      ...(errorKind === "earlier_backups" && { hasEarlierBackups: true as const }),
+    };
+    const isRefused = errorKind === "backup_refused" || errorKind === "earlier_backups";
+    const cause = mayHaveDeletedData ? "data_deleted" : isRefused && "refused";
     const record = {
       ...rest,
       ...(mayHaveDeletedData ? { ownedRepositories: [] } : {}),
       lastFailures: {
         ...rest.lastFailures,
-        [run.kind]: {
-          atMs: nowMs,
-          message: finalMessage,
-          ...(cause && { cause }),
-          ...(madeNoSnapshot && { madeNoSnapshot }),
-        },
+        [run.kind]: { atMs: nowMs, ...text, ...(cause && { cause }), ...(madeNoSnapshot && { madeNoSnapshot }) },
       },
     };
     const operation = run.kind === "verify" ? "trial restore" : run.kind;
@@ -528,7 +578,7 @@ export function recordRunFailure(
       state,
       record,
       `volume.${run.kind}_failed`,
-      (name) => `${operation} of volume ${name}: ${finalMessage}`,
+      (name) => `${operation} of volume ${name}: ${describeBackupFailure(state, volume, text)}`,
     );
   };
 }

@@ -59,7 +59,7 @@ function isNodeRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
 }
 
-function isNodeAway(state: State, id: NodeId): boolean {
+export function isNodeAway(state: State, id: NodeId): boolean {
   return !state.node.has(id) || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
 }
 
@@ -81,28 +81,34 @@ export function planDeletionOn(
   nowMs: number,
   otherNodeIds: readonly NodeId[] = [],
 ): DeletionPlan {
-  const existingTargets = state.volumeDeletion.get(volume.name)?.targets ?? [];
+  const { targets: existingTargets = [], requestedAtMs = nowMs } = state.volumeDeletion.get(volume.name) ?? {};
   const ids = new Set([...otherNodeIds, ...nodesWithData, ...existingTargets.map(({ nodeId }) => nodeId)]);
+  const original = availableOriginalOf(state, volume);
+  const { generation, dataId } = currentVersionOf(state, original ?? volume);
   const targets: PendingDataDeletion[] = [];
   const outdatedNodeNames: string[] = [];
   for (const nodeId of [...ids].sort()) {
-    const isKnownToHaveData =
-      nodesWithData.has(nodeId) ||
-      existingTargets.some((target) => target.nodeId === nodeId && target.isKnownToHaveData === true);
+    const existing = existingTargets.find((target) => target.nodeId === nodeId);
+    const isKnownToHaveData = nodesWithData.has(nodeId) || existing?.isKnownToHaveData === true;
     const canDelete =
       isNodeRemoved(state, nodeId) ||
       (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
     const wasHostAway = isKnownToHaveData && isNodeAway(state, nodeId);
+    const currentDataId = existing?.currentDataId ?? dataId;
+    const waiting = wasHostAway && { wasHostAway, ...(currentDataId !== undefined && { currentDataId }) };
     if (canDelete)
-      targets.push({ nodeId, ...(isKnownToHaveData && { isKnownToHaveData }), ...(wasHostAway && { wasHostAway }) });
+      targets.push({
+        nodeId,
+        ...conditionsOf(existing, requestedAtMs),
+        ...(isKnownToHaveData && { isKnownToHaveData }),
+        ...waiting,
+      });
     else if (isKnownToHaveData) outdatedNodeNames.push(nodeName(state, nodeId));
   }
   const deletingNodeNames = targets
     .filter(({ isKnownToHaveData }) => isKnownToHaveData === true)
     .map(({ nodeId }) => nodeName(state, nodeId));
   const { name, stack } = volume;
-  const original = availableOriginalOf(state, volume);
-  const generation = state.volumePin.get((original ?? volume).id)?.lineage?.generation;
   const record: VolumeDeletion = {
     id: name,
     targets,
@@ -116,6 +122,19 @@ export function planDeletionOn(
     deletingNodeNames: deletingNodeNames.sort(),
     outdatedNodeNames: outdatedNodeNames.sort(),
   };
+}
+
+/** A further request under the same name does not show the user the data whose deletion already waits. */
+function conditionsOf(target: PendingDataDeletion | undefined, requestedAtMs: number): Partial<PendingDataDeletion> {
+  const { wasHostAway, wasMountedByUser, dataAsOfMs = requestedAtMs } = target ?? {};
+  if ((wasHostAway ?? wasMountedByUser) === undefined) return {};
+  return { dataAsOfMs, ...(wasHostAway && { wasHostAway }), ...(wasMountedByUser && { wasMountedByUser }) };
+}
+
+function currentVersionOf(state: State, { id }: Volume): Record<"generation" | "dataId", string | undefined> {
+  const { lineage, reportedData } = state.volumePin.get(id) ?? {};
+  const generation = lineage?.generation;
+  return { generation, dataId: reportedData?.generation === generation ? reportedData?.dataId : undefined };
 }
 
 /** Saves a pending deletion, or removes it when nothing is left to delete. */
@@ -165,6 +184,16 @@ export function recordDataDeleted(
 export function mayBeNewVolume(state: State, { unmarked, labels }: StoredVolume): boolean {
   const clusterId = labels["davit.cluster"] ?? "";
   return unmarked !== undefined || (clusterId !== "" && clusterId !== clusterOf(state).id);
+}
+
+/** Whether old data whose deletion has waited for its host may now be the last copy, although the volume still exists. */
+export function isEmptyOrReplaced(
+  current: StoredVolume | undefined,
+  old: StoredVolume | undefined,
+  { currentDataId }: PendingDataDeletion,
+): boolean {
+  if (current === undefined || old === undefined || old.isEmpty === true) return false;
+  return current.isEmpty === true || (currentDataId !== undefined && current.history?.dataId !== currentDataId);
 }
 
 /** Ends the deletion on a node without deleting anything, because the volume there may be a new one. */
@@ -276,6 +305,104 @@ export function cancelDeletionOfLastCopy(
   const deletion = state.volumeDeletion.get(volume);
   if (pin === undefined || deletion === undefined) return unchanged(undefined);
   const changeSet = new ChangeSet();
+  const reason = "the current data is empty, or has been lost, replaced or moved since the request";
+  keepOldData(state, changeSet, { deletion, pin, nodeId }, reason);
+  return changeSet.finish(undefined);
+}
+
+/** Returns the deletions of the volume's old copy and replaced data that wait because their node is down. */
+export function waitingDeletionsOf(
+  { state, presence }: Pick<World, "state" | "presence">,
+  { id }: Volume,
+  nodeId: NodeId,
+): readonly VolumeDeletion[] {
+  if (presence.get(nodeId) === "ready") return [];
+  return [...state.volumeDeletion.values()].filter(
+    (deletion) => pinOfCurrentData(state, deletion.id, nodeId)?.id === id,
+  );
+}
+
+/** The result is true if a deletion was cancelled. */
+export function cancelWaitingDeletions(
+  world: Pick<World, "state" | "presence">,
+  volume: Volume,
+  nodeId: NodeId,
+): CommandOutcome<boolean> {
+  const pin = world.state.volumePin.get(volume.id);
+  if (pin === undefined) return unchanged(false);
+  const deletions = waitingDeletionsOf(world, volume, nodeId);
+  const changeSet = new ChangeSet();
+  for (const deletion of deletions)
+    keepOldData(world.state, changeSet, { deletion, pin, nodeId }, "a user has asked to use it");
+  return changeSet.finish(deletions.length > 0);
+}
+
+/** Notes that a deletion waits for a user's own container, whose later writes it must not destroy. */
+export function recordMountedByUser(
+  volume: string,
+  nodeId: NodeId,
+  nowMs: number,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const deletion = state.volumeDeletion.get(volume);
+    const target = deletion?.targets.find((entry) => entry.nodeId === nodeId);
+    if (deletion === undefined || target === undefined || target.wasMountedByUser === true) return unchanged(undefined);
+    // What the removed tasks wrote while they stopped does not count. On a host that was away, anyone may have written.
+    const noted = {
+      ...target,
+      wasMountedByUser: true as const,
+      ...(target.wasHostAway !== true && { dataAsOfMs: nowMs }),
+    };
+    const targets = deletion.targets.map((entry) => (entry === target ? noted : entry));
+    return { ...unchanged(undefined), changes: putDeletion({ ...deletion, targets }) };
+  };
+}
+
+/** Cancels a deletion on one node. Old data is listed again, and a removed volume's data stays as with `--keep-data`. */
+export function keepData(volume: string, nodeId: NodeId, reason: string): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const [deletion, pin] = [state.volumeDeletion.get(volume), pinOfCurrentData(state, volume, nodeId)];
+    if (deletion?.targets.some((target) => target.nodeId === nodeId) !== true) return unchanged(undefined);
+    const changeSet = new ChangeSet();
+    if (pin === undefined) keepRemovedData(state, changeSet, { deletion, nodeId }, reason);
+    else keepOldData(state, changeSet, { deletion, pin, nodeId }, reason);
+    return changeSet.finish(undefined);
+  };
+}
+
+function keepRemovedData(
+  state: State,
+  changeSet: ChangeSet,
+  { deletion, nodeId }: { readonly deletion: VolumeDeletion; readonly nodeId: NodeId },
+  reason: string,
+): void {
+  const { id: name, stack } = deletion;
+  const { removedVolumesWithData: before = [], ...cluster } = clusterOf(state);
+  const earlier = before.find((other) => other.name === name);
+  const kept = {
+    ...earlier,
+    name,
+    ...(stack !== undefined && { stack }),
+    nodeIds: [nodeId, ...(earlier?.nodeIds ?? [])],
+  };
+  const removedVolumesWithData = [...before.filter((other) => other !== earlier), kept];
+  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData } });
+  for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
+  changeSet.addEvent({
+    type: "volume.data_kept",
+    subject: { kind: "volume", id: name, name },
+    message: `the Docker volume ${name} on ${nodeName(state, nodeId)} is not deleted, because ${reason}. To delete it, run docker volume rm ${name} on that host`,
+    data: { isCancelled: true },
+  });
+}
+
+function keepOldData(
+  state: State,
+  changeSet: ChangeSet,
+  { deletion, pin, nodeId }: { readonly deletion: VolumeDeletion; readonly pin: VolumePin; readonly nodeId: NodeId },
+  reason: string,
+): void {
+  const { id: volume } = deletion;
   for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
   const staleNodeIds = [...new Set([...(pin.staleNodeIds ?? []), nodeId])];
   // Replaced data gets its record again when its node next lists its volumes.
@@ -284,9 +411,9 @@ export function cancelDeletionOfLastCopy(
   changeSet.addEvent({
     type: "volume.data_kept",
     subject: { kind: "volume", id: pin.id, name: volume },
-    message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because the current data has been lost, replaced or moved since the request`,
+    message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because ${reason}`,
+    data: { isCancelled: true },
   });
-  return changeSet.finish(undefined);
 }
 
 function isUsedByTask(state: State, volume: string, nodeId: NodeId): boolean {

@@ -7,6 +7,7 @@ import { isLost } from "../../facts/nodes.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import {
+  hasOtherDataOn,
   isAbandonedFirstCopy,
   OLD_COPY_REASON,
   volumeReplicaOf,
@@ -26,7 +27,8 @@ import { ChangeSet } from "../change-set.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "./volume-deletions.ts";
-import { MAX_FAILED_TRIES, mustWaitForTransfer, volumeGroupOf } from "./volume-transfers.ts";
+import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
+import { volumeGroupOf } from "./volume-groups.ts";
 
 /**
  * Returns the changes that make the replica records match the volumes' replica settings (`copy`). Template volumes are
@@ -134,7 +136,12 @@ function planReplica(
   );
   const existing = volumeIds.flatMap((volumeId) => volumeReplicaOf(state, volumeId) ?? [])[0];
   if (id === undefined || records.some(isAbandonedFirstCopy)) return [];
-  const replicaNode = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
+  // A node that has just joined may be chosen before it has listed its volumes.
+  const isUnusable =
+    existing === undefined ||
+    existing.nodeId === primaryNodeId ||
+    ((existing.snapshotAtMs ?? existing.stagedAtMs) === undefined && hasOtherDataOn(state, volumes, existing.nodeId));
+  const replicaNode = isUnusable ? undefined : state.node.get(existing.nodeId);
   const fullNodeIds = existing?.fullNodeIds;
   const isDiskFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
   const assignReplicaTo = (nodeId: NodeId): readonly Change[] =>

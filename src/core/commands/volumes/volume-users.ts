@@ -44,6 +44,17 @@ export function servicesWithOldTasksUsing(
 }
 
 /**
+ * Returns the services that mount the volume only in another of their stored versions, as after a rollback or after a
+ * typo in the volume's name. The volume may have the newest data of such a service.
+ */
+export function formerServicesOf(state: State, volume: Volume): readonly Service[] {
+  const services = [...state.serviceVersion.values()]
+    .filter(({ spec }) => templateMounts(spec.template, volume))
+    .flatMap(({ serviceId }) => state.service.get(serviceId) ?? []);
+  return [...new Set(services)].filter((service) => !mountsVolume(state, service, volume));
+}
+
+/**
  * Whether the node may have data of the volume. Any node of the main site may. An edge node may if the volume's records
  * name it, or if a service that mounts the volume asks for it.
  */

@@ -24,8 +24,9 @@ import {
 } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { clearBackupRefusal, releaseBackupRepositories } from "./backup-ownership.ts";
+import { endRestore } from "./end-restores.ts";
 import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
-import { putPin, repin, retie } from "./node-data.ts";
+import { putPin, repin, retie, withDataGivenUp } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { cancelDeletionOn, describeDeletion, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
@@ -266,6 +267,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
         generation: newId(),
         nowMs,
         isKnownToHaveData: false,
+        isPartOfRestore: verb === "restore",
       });
     for (const change of cancellations) changeSet.addChange(change);
     const consequence =
@@ -300,8 +302,10 @@ function abandonSeparateData(state: State, volume: Volume, node: Node): CommandO
       hasReplacedData: true,
     }),
   );
+  const isRestoredHere = (state.volumeBackup.get(id)?.run?.nodeId ?? node.id) === node.id;
+  const backupState = isRestoredHere ? endRestore(state, changeSet, volume) : state;
   if ((state.volumeBackup.get(id)?.lastBackup?.origin?.nodeId ?? node.id) === node.id)
-    for (const change of releaseBackupRepositories(state, id)) changeSet.addChange(change);
+    for (const change of releaseBackupRepositories(backupState, id)) changeSet.addChange(change);
   const message = `data of volume ${name} on ${node.name} given up; the other nodes keep theirs`;
   changeSet.addEvent({ type: "volume.forgotten", subject: { kind: "volume", id, name }, message });
   return changeSet.finish(volume);
@@ -352,6 +356,10 @@ export type DataSwitch = {
   readonly nowMs: number;
   /** True if the node is known to have the data. Otherwise a task creates an empty volume if there is none. */
   readonly isKnownToHaveData: boolean;
+  /** True if the user could compare both copies. The writes that are left behind then need no warning. */
+  readonly isInformedChoice?: boolean;
+  /** True if the volume's restore makes this switch. Any other switch cancels that restore. */
+  readonly isPartOfRestore?: boolean;
 };
 
 /**
@@ -363,11 +371,12 @@ export function switchData(
   state: State,
   changeSet: ChangeSet,
   volume: Volume,
-  { targetNodeId, generation, nowMs, isKnownToHaveData }: DataSwitch,
+  { targetNodeId, generation, nowMs, isKnownToHaveData, isInformedChoice = false, isPartOfRestore }: DataSwitch,
 ): void {
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+  const noted = isInformedChoice ? pin : withDataGivenUp(pin, undefined);
   // An external volume has data on its nodes even if no task has used it yet.
-  const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, targetNodeId, generation);
+  const next = repin(volume.external ? { ...noted, createdOnNodeIds: pin.nodeIds } : noted, targetNodeId, generation);
   const hasData =
     isKnownToHaveData || (targetNodeId !== undefined && pin.staleNodeIds?.includes(targetNodeId) === true);
   const startsEmptyFlag = hasData ? {} : ({ wasResetToEmpty: true } as const);
@@ -394,12 +403,13 @@ export function switchData(
         ? { op: "put", kind: "volumeReplica", record: { ...replica, isSourceAbandoned: true } }
         : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
+  const backupState = isPartOfRestore === true ? state : endRestore(state, changeSet, volume);
   // Unless the data is known to exist, the volume stops owning its backup repositories, so that new backups cannot
   // displace the existing ones. This applies even if the volume stays on the same node. Its data may have been deleted
   // there, and davit notices that only when it next lists the node's volumes.
   const backupChanges = isKnownToHaveData
-    ? clearBackupRefusal(state, volume.id)
-    : releaseBackupRepositories(state, volume.id);
+    ? clearBackupRefusal(backupState, volume.id)
+    : releaseBackupRepositories(backupState, volume.id);
   for (const change of backupChanges) changeSet.addChange(change);
   stopTasksOnOtherNodes(state, changeSet, volume, targetNodeId, nowMs);
 }

@@ -162,6 +162,14 @@ function blockingRunsOf(context: JobContext): readonly JobRun[] {
   return context.runs.filter((run) => run.state === "running" && !waitsOnlyForLostEdgeNodes(context, run));
 }
 
+/** Says which limit keeps a run from starting beside the active ones, if any. */
+function reasonAgainstOverlap({ builder, snapshot, spec }: JobContext, activeCount: number): string | undefined {
+  if (activeCount >= MAX_ACTIVE_RUNS) return `${activeCount} runs are active, which is the limit`;
+  if (activeCount === 0 || spec.overlap !== "allow") return undefined;
+  const limit = builder.view.reserveOverlappingRun(snapshot.service);
+  return limit === undefined ? undefined : `one more active run would exceed the limit of ${limit} (davit limits)`;
+}
+
 function startRun(
   context: JobContext,
   cause: RunCause,
@@ -192,9 +200,13 @@ function startRun(
     );
     return;
   }
-  if (!cancelsActiveRuns && activeRuns.length >= MAX_ACTIVE_RUNS) {
-    const message = `${activeRuns.length} runs are active, which is the limit`;
-    createRun(context, { cause, state: "skipped", message, endedAtMs: view.nowMs, ...scheduleFields }, changes);
+  const refusal = cancelsActiveRuns ? undefined : reasonAgainstOverlap(context, activeRuns.length);
+  if (refusal !== undefined) {
+    createRun(
+      context,
+      { cause, state: "skipped", message: refusal, endedAtMs: view.nowMs, ...scheduleFields },
+      changes,
+    );
     return;
   }
   const nodeIds = version.spec.mode.kind === "global-job" ? view.eligibleNodes(version, []) : undefined;

@@ -2,6 +2,7 @@
 // pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
 // between batches do not count towards the progress deadline. Pure.
 
+import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
 import { progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import { renderGrants } from "../../model/grants.ts";
@@ -116,7 +117,8 @@ function failRollout(
       reason,
     );
   } else {
-    const rollbackReason = `version ${rollout.toVersion} failed: ${reason}`;
+    const volumeWarnings = changedVolumeWarnings(snapshot.version.spec, rollbackVersion.spec);
+    const rollbackReason = [`version ${rollout.toVersion} failed: ${reason}`, ...volumeWarnings].join("; ");
     builder.steps.push({
       kind: "rollback",
       service,

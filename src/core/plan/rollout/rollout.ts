@@ -114,10 +114,10 @@ function refreshMessage(builder: PlanBuilder, { tasks }: ServiceSnapshot, { fina
 function markStableOnceTried(
   builder: PlanBuilder,
   { service, tasks, versionOf }: ServiceSnapshot,
-  { finalMessage, message, toVersion }: Rollout,
+  { isUntried, toVersion }: Rollout,
   { monitorMs }: UpdatePolicy,
 ): void {
-  if ((finalMessage ?? message) !== REACHED_LATE || versionOf(toVersion)?.stable !== false) return;
+  if (isUntried !== true || versionOf(toVersion)?.stable !== false) return;
   const newTasks = tasks.filter(({ isActive, isCurrent }) => isActive && isCurrent);
   if (newTasks.length === 0 || !newTasks.every((task) => isHealthyOrCompleted(task) && task.status?.attempt === 1))
     return;
@@ -266,7 +266,8 @@ function complete(
   const message = offlineNames.length === 0 ? result : withOutdatedEdgeNodes(builder.view, tasks, result);
   const finalField = message === result ? {} : { finalMessage: isUntried ? REACHED_LATE : result };
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
-  builder.saveRollout({ ...rollout, state, message, ...finalField, convergedAtMs, completedAtMs: nowMs }, message);
+  const completed = { ...rollout, state, message, ...finalField, convergedAtMs, completedAtMs: nowMs };
+  builder.saveRollout(isUntried ? { ...completed, isUntried } : completed, message);
   // A task that was failing before this rollout began is counted only in `unhealthyCount`.
   const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthyCount ?? 0);
   const areFailuresDismissed = failureCount === 0 || (failureCount <= (rollout.ignoredFailures ?? 0) && hasWorkingTask);

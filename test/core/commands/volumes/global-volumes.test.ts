@@ -325,3 +325,26 @@ test.each([
     expect([remedies(), volume.pin.nodeIds, volume.pin.tiedNodeIds]).toEqual([[], nodeIds, tiedNodeIds]);
   },
 );
+
+test("`volume adopt` of one node's data of a global service ends a restore to that node only", () => {
+  const shop = new Shop({ kind: "global" });
+  const { id } = shop.pin ?? expect.fail("no pin");
+  const { volumeBackup } = shop.world.state;
+  volumeBackup.set(id, {
+    id,
+    repository: "/b",
+    run: { id: asId("run"), kind: "restore", requestedAtMs: 0, nodeId: shop.other },
+  });
+  shop.forget(shop.dataNode);
+  expect(volumeBackup.get(id)?.run).toBeDefined();
+  shop.forget(shop.other);
+  expect(volumeBackup.get(id)?.run).toBeUndefined();
+});
+
+test("a deployment warns once that a service gets only one node's data of a former global service", () => {
+  const cluster = new SharedVolume([shipper()]);
+  const deploy = () => cluster.shop.run(deployStack(stackOf("shop", [database()]))).warnings.join();
+  expect(deploy()).toContain("volume logs has separate data on 3 nodes, and shop_db gets only that of the node");
+  cluster.settle();
+  expect(deploy()).not.toContain("separate data");
+});

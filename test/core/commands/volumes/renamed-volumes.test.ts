@@ -46,3 +46,14 @@ test("a deployment that renames a volume says which service starts without the e
   const next = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "other" })]);
   expect(new Shop().run(deployStack(next)).warnings.join()).toContain("shop_db gets the volume other instead of data");
 });
+
+test("an automatic rollback says that the writes of the failed version stay in another volume", () => {
+  const shop = new Shop();
+  shop.world.run(60_000);
+  shop.world.broken.add("db:v2");
+  const db = serviceOf("shop", "db", { replicas: 1, image: "db:v2", volume: "renamed" });
+  shop.run(deployStack(stackOf("shop", [{ ...db, update: { ...db.update, failureAction: "rollback" } }])));
+  shop.world.run(60_000);
+  const [service] = shop.world.state.service.values();
+  expect(service?.changeReason).toContain("shop_db uses the volume data again instead of renamed");
+});

@@ -6,12 +6,11 @@ import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.t
 import {
   cancelTransfer,
   beginCutover,
-  importVolume,
-  moveVolume,
   nextTransferAction,
   completeTransfer,
   recordTransferFailure,
-} from "../../../../src/core/commands/volumes/volume-transfers.ts";
+} from "../../../../src/core/commands/volumes/transfer-stages.ts";
+import { importVolume, moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { backupReadiness } from "../../../../src/core/commands/volumes/due-backups.ts";
 import { nextReplicaAction } from "../../../../src/core/commands/volumes/volume-replicas.ts";
 import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";

@@ -7,6 +7,8 @@ import { isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.t
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
+import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SILENT_AFTER_SECONDS } from "../mesh/gateway-links.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";
@@ -20,9 +22,9 @@ const LARGE_PACKET_COUNT = 5;
 const PACKET_INTERVAL_MS = 20;
 /** How long to wait for the last echoes. A first handshake adds one round trip. */
 const ECHO_TIMEOUT_MS = 1_500;
-/** WireGuard repeats a handshake every 5 s. */
-const HANDSHAKE_POLLS = 12;
-const HANDSHAKE_POLL_MS = 500;
+/** Together a little more than the 5 s after which WireGuard repeats a handshake. */
+const POLLS = 12;
+const POLL_INTERVAL_MS = 500;
 const STREAM_DURATION_MS = 1_000;
 /** The throughput measurement fails if it has not finished within this time. */
 const STREAM_TIMEOUT_MS = 8_000;
@@ -43,6 +45,7 @@ export async function measurePeer(
 ): Promise<PeerMeasurement> {
   const link = mesh.encryption === "wireguard" ? WIREGUARD_LINK : VXLAN_LINK;
   const path = pathBetween(mesh, self, peer);
+  await waitForMeshAddress(self, link);
   const mtuBytes =
     path.kind !== "site" ? MTU_BETWEEN_SITES : Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
   if (path.kind === "site" && link === WIREGUARD_LINK) await waitForFirstHandshake(run, self, peer);
@@ -95,10 +98,25 @@ export async function answersDirectly(run: RunHostCommand, self: MeshNode, gatew
 /** If only one of two nodes can send to the other's address, their first handshake may wait for its next attempt. */
 async function waitForFirstHandshake(run: RunHostCommand, self: MeshNode, peer: MeshNode): Promise<void> {
   if (isIpv6(withoutBrackets(self.endpoint.host)) === isIpv6(withoutBrackets(peer.endpoint.host))) return;
-  for (let pollsLeft = HANDSHAKE_POLLS; pollsLeft > 0; pollsLeft--) {
-    if ((await secondsSinceHandshake(run, peer)) !== undefined) return;
-    await Bun.sleep(HANDSHAKE_POLL_MS);
+  await pollUntil(async () => (await secondsSinceHandshake(run, peer)) !== undefined);
+}
+
+/** A node is ready a moment before it has set up its interface. Rejects with `not_yet` if that does not happen. */
+async function waitForMeshAddress({ name, meshAddress }: MeshNode, link: string): Promise<void> {
+  const hasAddress = (): boolean => networkInterfaces()[link]?.some(({ address }) => address === meshAddress) === true;
+  if (await pollUntil(hasAddress)) return;
+  throw new DavitError("not_yet", `cannot measure the mesh: ${name} has not set up its interface ${link}`, {
+    hint: `see why: davit node inspect ${name}`,
+  });
+}
+
+/** Returns false if the condition is still not met after the last poll. */
+async function pollUntil(isMet: () => boolean | Promise<boolean>): Promise<boolean> {
+  for (let pollsLeft = POLLS; pollsLeft > 0; pollsLeft--) {
+    if (await isMet()) return true;
+    await Bun.sleep(POLL_INTERVAL_MS);
   }
+  return false;
 }
 
 /** Sends UDP packets to the peer's echo server. Returns the round-trip times of the echoed ones, in milliseconds. */

@@ -93,9 +93,10 @@ export class Zone {
   #addName(name: string, entry: NameEntry): void {
     const key = name.toLowerCase();
     const entries = this.#entries.get(key);
+    // The names of one service and network are added in a row, so only the last entry can be the same.
+    const last = entries?.at(-1);
     if (entries === undefined) this.#entries.set(key, [entry]);
-    else if (!entries.some((candidate) => candidate.service === entry.service && candidate.network === entry.network))
-      entries.push(entry);
+    else if (last?.service !== entry.service || last.network !== entry.network) entries.push(entry);
   }
 
   /** Identifies the client by the source address of its query. */
@@ -107,7 +108,7 @@ export class Zone {
   answer(client: DnsClient, name: string, type: string): ZoneAnswer {
     if (name.endsWith(REVERSE_SUFFIX)) return this.#answerReverse(client, name, type);
     if (name.startsWith("_")) return this.#answerSrv(client, name, type);
-    const { baseName, wantsTasks, slot } = splitName(name);
+    const { baseName, wantsTasks, slot } = this.#parseName(client, name);
     const services = this.#visibleServices(client, baseName);
     if (services !== undefined && services.length > 0) {
       const targets = services.flatMap((service) => this.#addresses(service, wantsTasks, slot));
@@ -121,24 +122,46 @@ export class Zone {
   }
 
   /**
+   * "tasks.shop" can mean the tasks of "shop", or the service "tasks" of the stack "shop". It means the second if the
+   * client sees that service, and "shop" is at most a short name or an alias in a third stack. For other stacks, a
+   * confined stack's service "tasks" never hides the tasks of a service that is not confined.
+   */
+  #parseName(client: DnsClient, name: string): ReturnType<typeof splitName> {
+    const split = splitName(name);
+    const { baseName, wantsTasks } = split;
+    const owner = wantsTasks ? this.#visibleServices(client, name)?.find((one) => hasFullName(one, name)) : undefined;
+    if (owner === undefined || linkedName(client, baseName) !== undefined) return split;
+    const stacks = client.kind === "task" ? [owner.stack, client.service.stack] : [owner.stack];
+    const yields = owner.isConfined === true && (client.kind !== "task" || client.service.stack !== owner.stack);
+    const meansTasks = (this.#visibleServices(client, baseName) ?? []).some(
+      (service) =>
+        stacks.includes(service.stack) ||
+        service.name.toLowerCase() === baseName ||
+        (yields && service.isConfined !== true),
+    );
+    return meansTasks ? split : { baseName: name, wantsTasks: false, slot: undefined };
+  }
+
+  /**
    * Returns the services that a name refers to for this client: undefined if no service has the name, and an empty list
    * if the client may not see any of them. The client's Compose `links` take precedence, then the services in the
-   * client's own stack.
+   * client's own stack, then the service with this full name.
    */
   #visibleServices(client: DnsClient, baseName: string): readonly ServiceRoutes[] | undefined {
-    const entries = this.#entries.get(linkedName(client, baseName) ?? baseName);
+    const name = linkedName(client, baseName) ?? baseName;
+    const entries = this.#entries.get(name);
     if (entries === undefined) return undefined;
-    const visibleEntries = entries.filter((entry) => canResolve(client, entry));
+    const visibleEntries = entries.filter(resolvableBy(client));
     // A container name can also be a public domain name, which other clients must still be able to resolve.
     if (visibleEntries.length === 0 && entries.every(({ isAdditionalName }) => isAdditionalName === true))
       return undefined;
-    // A host can resolve names of all stacks. A service's full name therefore takes precedence over an equal alias or
-    // short name in another stack.
-    const owner = entries.find(({ service }) => client.kind === "host" && hasFullName(service, baseName));
-    if (owner !== undefined) return [owner.service];
     const stack = client.kind === "task" ? client.service.stack : undefined;
     const sameStack = stack === undefined ? [] : visibleEntries.filter(({ service }) => service.stack === stack);
-    const preferredEntries = sameStack.length > 0 ? sameStack : visibleEntries;
+    // No third stack can claim a service's full name, with an alias or with a name that differs only in case.
+    const owners = sameStack.length > 0 ? [] : visibleEntries.filter(({ service }) => hasFullName(service, baseName));
+    const owner = owners.find(({ service }) => service.name === baseName) ?? owners[0];
+    if (owner !== undefined) return [owner.service];
+    const preferredEntries = sameStack.length > 0 ? sameStack : withoutConfinedClaims(visibleEntries, entries, name);
     const regularEntries = preferredEntries.filter(({ isAdditionalName }) => isAdditionalName !== true);
     return [...new Set((regularEntries.length > 0 ? regularEntries : preferredEntries).map(({ service }) => service))];
   }
@@ -164,7 +187,7 @@ export class Zone {
   #answerSrv(client: DnsClient, name: string, type: string): ZoneAnswer {
     const [, portName = "", protocol = ""] = /^_([^._][^.]*)\._(tcp|udp)\./.exec(name) ?? [];
     const serviceName = name.replace(/^(_[^.]*\.)+/, "");
-    const { baseName, wantsTasks, slot } = splitName(serviceName);
+    const { baseName, wantsTasks, slot } = this.#parseName(client, serviceName);
     const services = this.#visibleServices(client, baseName);
     if (services === undefined && baseName.includes(".")) return { kind: "forward" };
     const records: ZoneRecord[] = [];
@@ -202,7 +225,7 @@ export class Zone {
     const address = name.slice(0, -REVERSE_SUFFIX.length).split(".").toReversed().join(".");
     if (!contains(this.#pool, address)) return { kind: "forward" };
     const entry = this.#reverseRecords.get(address);
-    if (entry === undefined || !canResolve(client, { service: entry.service })) return NXDOMAIN;
+    if (entry === undefined || !resolvableBy(client)({ service: entry.service })) return NXDOMAIN;
     const matchesType = type === "PTR" || type === "ANY";
     return { kind: "found", records: matchesType ? [{ type: "PTR", name, target: entry.name }] : [], additional: [] };
   }
@@ -224,16 +247,33 @@ function splitName(name: string): {
   return { baseName: slotMatch[2] ?? "", wantsTasks: true, slot: Number(slotMatch[1]) };
 }
 
+/**
+ * A confined token chooses its names freely, so for clients of other stacks they come last: after any name in a stack
+ * that is not confined, and after a service's full name even if the client cannot see that service. Among confined
+ * stacks, the name of a service comes before an alias.
+ */
+function withoutConfinedClaims(
+  visible: readonly NameEntry[],
+  all: readonly NameEntry[],
+  name: string,
+): readonly NameEntry[] {
+  const trusted = visible.filter(({ service }) => service.isConfined !== true || hasFullName(service, name));
+  if (trusted.length > 0 || all.some(({ service }) => hasFullName(service, name))) return trusted;
+  const serviceNames = visible.filter(({ network }) => network === undefined);
+  return serviceNames.length > 0 ? serviceNames : visible;
+}
+
 /** Hosts can resolve every name. A task can resolve its own service and the services that share a network with it. */
-function canResolve(client: DnsClient, { service, network }: NameEntry): boolean {
-  if (client.kind === "host") return true;
-  if (client.kind !== "task") return false;
+function resolvableBy(client: DnsClient): (entry: NameEntry) => boolean {
+  if (client.kind !== "task") return () => client.kind === "host";
   const clientNetworks = new Set(client.service.networks.map((candidate) => candidate.network));
-  if (network !== undefined) return clientNetworks.has(network);
-  return (
-    client.service.serviceId === service.serviceId ||
-    service.networks.some((candidate) => clientNetworks.has(candidate.network))
-  );
+  return ({ service, network }) => {
+    if (network !== undefined) return clientNetworks.has(network);
+    return (
+      client.service.serviceId === service.serviceId ||
+      service.networks.some((candidate) => clientNetworks.has(candidate.network))
+    );
+  };
 }
 
 /** Returns the full name of the service that the client's `links` map this name to. */

@@ -66,7 +66,12 @@ function targetOf({ address }: Endpoint, port: number | undefined, separator: st
 
 type BucketRange = { readonly from: number; readonly to: number; readonly endpoint: Endpoint };
 
+/** All published ports of a service share one list of endpoints, and scoring it takes 128 hashes for each endpoint. */
+const knownRanges = new WeakMap<readonly Endpoint[], readonly BucketRange[]>();
+
 function bucketRanges(endpoints: readonly Endpoint[]): readonly BucketRange[] {
+  const known = knownRanges.get(endpoints);
+  if (known !== undefined) return known;
   const ranges: BucketRange[] = [];
   for (let bucket = 0; bucket < CLIENT_BUCKETS; bucket++) {
     const endpoint = endpointForBucket(endpoints, bucket);
@@ -74,6 +79,7 @@ function bucketRanges(endpoints: readonly Endpoint[]): readonly BucketRange[] {
     if (last?.endpoint === endpoint) ranges[ranges.length - 1] = { ...last, to: bucket };
     else ranges.push({ from: bucket, to: bucket, endpoint });
   }
+  knownRanges.set(endpoints, ranges);
   return ranges;
 }
 

@@ -215,8 +215,8 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Loads only the changes since the applied rules. If the kernel rejects them, the loaded rules were not as expected,
-   * and the whole table is reloaded.
+   * Loads only the changes since the applied rules. If the kernel rejects them, the loaded rules may not be as expected,
+   * so the whole table is reloaded.
    */
   async #applyRules(nextRules: Ruleset): Promise<void> {
     const { host, log, clock } = this.#deps;
@@ -228,7 +228,7 @@ export class FirewallController implements NetworkController {
     const differenceError = difference === undefined || difference === "" ? "" : await host.loadRules(difference);
     if (differenceError !== undefined) {
       if (differenceError !== "")
-        log.warn("the firewall rules were changed by another program: creating all of them again", {
+        log.warn("cannot update the firewall rules: creating all of them again", {
           reason: differenceError,
         });
       const loadError = await host.loadRules(renderRuleset(nextRules));

@@ -31,6 +31,12 @@ export const PUBLISHED_PORT_RULES = [
   "meta l4proto . th dport vmap @published",
 ] as const;
 
+/**
+ * The kernel refuses a rule of more than 128 expressions, and each network takes two. It also cannot list a rule that
+ * exceeds a memory page, and a set's name has up to 222 bytes.
+ */
+const MAX_NETWORKS_IN_RULE = 8;
+
 export function planServiceChains(view: NetworkView): ServiceChains {
   const addresses = new Map<string, string>();
   const portsOnAnyAddress = new Map<string, string>();
@@ -49,7 +55,9 @@ export function planServiceChains(view: NetworkView): ServiceChains {
               ...balanceRules(endpoints, service.balance).map((balanceRule) => renderNatRule(balanceRule, "dnat to")),
             ]
           : activatorRules(service, activator);
-      chains.set(name, { rules: [...skipOtherNetworksRules(service), ...rules] });
+      const check = planNetworkCheck(service);
+      if (check.chain !== undefined) chains.set(...check.chain);
+      chains.set(name, { rules: [check.rule, ...rules] });
       addresses.set(service.address, `goto ${name}`);
     }
     const entries = entryEndpoints(view, service);
@@ -77,9 +85,18 @@ export function planServiceChains(view: NetworkView): ServiceChains {
  * Skips NAT for a container that shares no network with the service. The connection then keeps the service address as
  * its destination, so it is rejected. That is cleaner than rejecting it after NAT.
  */
-function skipOtherNetworksRules(service: ServiceRoutes): readonly string[] {
-  const notInAnyNetwork = service.networks.map(({ network }) => `ip saddr != @${networkSetName(network)}`);
-  return [[`iifname "${BRIDGE}"`, ...notInAnyNetwork, "return"].join(" ")];
+function planNetworkCheck(service: ServiceRoutes): {
+  readonly rule: string;
+  readonly chain?: readonly [string, Chain];
+} {
+  const fromContainer = `iifname "${BRIDGE}"`;
+  const sets = service.networks.map(({ network }) => `@${networkSetName(network)}`);
+  if (sets.length <= MAX_NETWORKS_IN_RULE)
+    return { rule: [fromContainer, ...sets.map((set) => `ip saddr != ${set}`), "return"].join(" ") };
+  const name = objectName("clients", service.name, service.serviceId);
+  // `accept` only ends the NAT chain. The filter chains still judge the connection.
+  const rules = [...sets.map((set) => `ip saddr ${set} return`), "accept"];
+  return { rule: `${fromContainer} jump ${name}`, chain: [name, { rules }] };
 }
 
 /**

@@ -64,9 +64,8 @@ function activatorRules(
   const { waking = [], policy, networks, endpoints } = service;
   const addresses = endpoints.filter(({ nodeId }) => nodeId === self.nodeId).map(({ address }) => address);
   if (waking.length === 0 || addresses.length === 0) return [];
-  const neighbours = view.services.filter((other) =>
-    other.networks.some(({ network }) => networks.some((own) => own.network === network)),
-  );
+  const ownNetworks = new Set(networks.map(({ network }) => network));
+  const neighbours = view.services.filter((other) => other.networks.some(({ network }) => ownNetworks.has(network)));
   return waking.flatMap((port) => {
     const callers = neighbours.filter(
       ({ serviceId }) =>

@@ -487,7 +487,11 @@ export class IngressController implements NetworkController {
     await unit.reload();
     const deadlineMs = clock.bootMs() + RELOAD_TIMEOUT_MS;
     for (;;) {
-      const workers = await this.#proxy.workers();
+      // The master resets its connections when it starts itself again.
+      const workers = await this.#proxy.workers().catch((error: unknown) => {
+        if (clock.bootMs() > deadlineMs) throw error;
+        return undefined;
+      });
       if (workers?.currentPid !== undefined && workers.currentPid !== previousWorkerPid) {
         this.#hasReloadFailed = false;
         await this.#sync(workers, target);

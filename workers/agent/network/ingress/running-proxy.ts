@@ -30,6 +30,8 @@ const MAX_PAYLOAD_BYTES = 12_000;
 /** Matches the lines that HAProxy prints for a successful command. */
 const SUCCESS_PATTERN =
   /^$|changed from|no need to change|^Success!$|^Committing |^Transaction |^New |^Inserting |^Deleting |^Removing |^Entry .* deleted|^Certificate .* deleted|^\.+$/;
+/** HAProxy's answer to any change of a server, once a reload has told the worker to stop. */
+const BACKEND_STOPPED = "Proxy is disabled.";
 
 /** A certificate whose PEM is available on this node. */
 export type AvailableCertificate = ProxyCertificate & { readonly pem: string };
@@ -122,7 +124,9 @@ export class RunningProxy {
   async disableAllExcept({ currentPid, oldPids }: Workers, serversToKeep: ReadonlySet<string>): Promise<void> {
     for (const worker of [...(currentPid === undefined ? [] : [currentPid]), ...oldPids]) {
       const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
-      await this.#runAllOrThrow(worker, planDeregistration(runningServers, serversToKeep));
+      await this.#runAllOrThrow(worker, planDeregistration(runningServers, serversToKeep), {
+        isOld: worker !== currentPid,
+      });
     }
   }
 
@@ -133,7 +137,7 @@ export class RunningProxy {
       const connections = parseConnections(await this.#socket.send(worker, "show servers conn"));
       const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
       const { commands, isDrained } = planIdleClose(runningServers, connections);
-      await this.#runAllOrThrow(worker, commands);
+      await this.#runAllOrThrow(worker, commands, { isOld: worker !== currentPid });
       areAllDrained &&= isDrained;
     }
     return areAllDrained;
@@ -184,10 +188,12 @@ export class RunningProxy {
       worker,
       plans.flatMap(({ enable }) => enable),
       errors,
+      { isOld: true },
     );
     await this.#runAllOrThrow(
       worker,
       plans.flatMap(({ disable }) => disable),
+      { isOld: true },
     );
   }
 
@@ -247,14 +253,29 @@ export class RunningProxy {
   }
 
   /** Runs all commands, then rejects if any failed, because a deregistered server must not receive requests. */
-  async #runAllOrThrow(worker: string, commands: readonly string[]): Promise<void> {
+  async #runAllOrThrow(worker: string, commands: readonly string[], { isOld = false } = {}): Promise<void> {
     const errors: string[] = [];
-    await this.#runCollectingErrors(worker, commands, errors);
+    await this.#runCollectingErrors(worker, commands, errors, { isOld });
     if (errors.length > 0) throw new DavitError("internal", errors.join("; ").slice(0, 500));
   }
 
-  async #runCollectingErrors(worker: string, commands: readonly string[], errors: string[]): Promise<void> {
-    for (const command of commands) await this.#collectError(errors, () => this.#run(worker, command));
+  /**
+   * Skips an old worker that has stopped its backends. Its servers can never be changed again, and it only finishes its
+   * connections, which can take days. The same answer from the current worker is an error: a reload has just replaced
+   * it, and its successor lacks the change.
+   */
+  async #runCollectingErrors(
+    worker: string,
+    commands: readonly string[],
+    errors: string[],
+    { isOld = false } = {},
+  ): Promise<void> {
+    for (const command of commands) {
+      const rejections: string[] = [];
+      await this.#collectError(rejections, () => this.#run(worker, command));
+      if (isOld && rejections.some((message) => message.endsWith(BACKEND_STOPPED))) return;
+      errors.push(...rejections);
+    }
   }
 
   /**

@@ -9,7 +9,11 @@ import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.t
 import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
-import type { SnapshotRequest, SnapshotResult } from "../../../../src/core/protocol/backup-calls.ts";
+import {
+  type SnapshotRequest,
+  type SnapshotResult,
+  VOLUME_ID_PATTERN_PREFIX,
+} from "../../../../src/core/protocol/backup-calls.ts";
 import { describeFileError, type FileError, parseFileError } from "../../../../src/core/protocol/restic-errors.ts";
 import {
   describeResticFailure,
@@ -133,7 +137,14 @@ async function createSnapshot(
   const startedMs = restic.host.clock.nowMs();
   const errors: FileError[] = [];
   let [hasFileError, droppedErrorCount] = [false, 0];
-  const options = ["--json", "--host", restic.access.label, ...(readsAllFiles ? ["--force"] : [])];
+  const { label, volumeId } = restic.access;
+  const options = [
+    "--json",
+    "--host",
+    label,
+    `--exclude=${VOLUME_ID_PATTERN_PREFIX}${volumeId}`,
+    ...(readsAllFiles ? ["--force"] : []),
+  ];
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
   const result = await restic.run(["backup", ...options, basename(path)], {
     cwd: dirname(path),

@@ -1,5 +1,6 @@
 // Defines what backup operations need from their node, so that tests can run them in a temporary folder.
 
+import { indicatesRepositoryDamage } from "../../../../src/core/facts/volume-backups.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
 import { runProgram } from "../program.ts";
 
@@ -8,7 +9,7 @@ export type RunOptions = {
   readonly cwd?: string;
   /** Aborting it kills the program, and the call rejects. */
   readonly signal?: AbortSignal;
-  /** The maximum number of characters to keep from the end of the standard output. */
+  /** The maximum number of characters to keep from the end of the standard output. With 0, it is not read. */
   readonly maxOutputChars?: number;
   readonly onErrorLine?: (line: string) => void;
 };
@@ -28,14 +29,21 @@ export async function runCaptured(argv: readonly string[], options: RunOptions =
   const { onErrorLine, maxOutputChars = MAX_OUTPUT_CHARS, ...rest } = options;
   const decoder = new TextDecoder();
   let stdout = "";
+  // restic follows the report of damaged data with an error for each file, which would push it out of the last lines.
+  let damageLine: string | undefined;
+  const output = (bytes: Uint8Array): void =>
+    void (stdout = (stdout + decoder.decode(bytes, { stream: true })).slice(-maxOutputChars));
   const { exitCode, stderrLines } = await runProgram(argv, {
     ...rest,
-    output: (bytes) => void (stdout = (stdout + decoder.decode(bytes, { stream: true })).slice(-maxOutputChars)),
+    ...(maxOutputChars > 0 && { output }),
     // This callback only forwards each line of standard error. It returns false, so that no line is ignored.
     ignoreError: (line) => {
       onErrorLine?.(line);
+      if (indicatesRepositoryDamage(line)) damageLine = line.trimEnd();
       return false;
     },
   });
-  return { exitCode, stdout, stderrTail: stderrLines.join("\n") };
+  const lines =
+    damageLine === undefined || stderrLines.includes(damageLine) ? stderrLines : [damageLine, ...stderrLines];
+  return { exitCode, stdout, stderrTail: lines.join("\n") };
 }

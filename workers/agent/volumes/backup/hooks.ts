@@ -5,12 +5,18 @@ import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { BackupHooks } from "../../../../src/core/protocol/backup-calls.ts";
+import { takeTurn } from "../container-turns.ts";
 import type { BackupOperationDeps, RunResult } from "./backup-host.ts";
 import { findFailure, withCheckedCommands } from "./before-text.ts";
 
 /** How long davit waits for a command after the backup was cancelled. Docker cannot kill the command. */
 const CANCEL_GRACE_MS = 60_000;
 const MAX_OUTPUT_CHARS = 300;
+/** How long a starting command keeps its container from being paused. A pause does not harm a command that runs. */
+const COMMAND_START_MS = 5_000;
+/** How long davit waits for a paused container. The pause of a second copy lasts at most 10 s. */
+const PAUSE_WAIT_MS = 15_000;
+const PAUSE_POLL_MS = 250;
 
 /**
  * Shell invocations with `pipefail`, so that a pipeline fails if any of its commands fails. The extra options for
@@ -81,8 +87,14 @@ async function findContainer(
   volume: string,
   services: readonly string[],
 ): Promise<string | undefined> {
-  const running = (await host.volumes.containersUsing(volume)).filter(({ state }) => state === "running");
-  return services.flatMap((service) => running.filter(({ labels }) => labels["davit.service"] === service))[0]?.id;
+  for (let waitedMs = 0; ; waitedMs += PAUSE_POLL_MS) {
+    const users = await host.volumes.containersUsing(volume);
+    const candidates = services.flatMap((service) => users.filter(({ labels }) => labels["davit.service"] === service));
+    const running = candidates.find(({ state }) => state === "running");
+    const isPaused = candidates.some(({ state }) => state === "paused");
+    if (running !== undefined || !isPaused || waitedMs >= PAUSE_WAIT_MS) return running?.id;
+    await new Promise<void>((resolve) => void host.clock.after(PAUSE_POLL_MS, resolve));
+  }
 }
 
 /** If the command is a shell text of several commands, makes it report their failures. Adds a warning if it cannot. */
@@ -134,6 +146,7 @@ async function runHook(
  * `before` finishes and `after` still runs.
  */
 async function exec({ host, id, signal }: HookContext, argv: readonly string[]): Promise<RunResult> {
+  const endTurn = await takeTurn(host.clock, [id], COMMAND_START_MS);
   const grace = new AbortController();
   let timer: { cancel(): void } | undefined;
   const startGrace = (): void => void (timer = host.clock.after(CANCEL_GRACE_MS, () => grace.abort()));
@@ -142,6 +155,7 @@ async function exec({ host, id, signal }: HookContext, argv: readonly string[]):
   try {
     return await host.run(["docker", "exec", id, ...argv], { signal: grace.signal, maxOutputChars: MAX_OUTPUT_CHARS });
   } finally {
+    endTurn();
     signal.removeEventListener("abort", startGrace);
     timer?.cancel();
   }

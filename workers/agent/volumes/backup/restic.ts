@@ -19,7 +19,10 @@ export type Restic = {
   /** A folder in memory, which is deleted after the operation. */
   readonly secretsDir: string;
   readonly signal: AbortSignal;
-  readonly run: (args: readonly string[], options?: Pick<RunOptions, "cwd" | "onErrorLine">) => Promise<RunResult>;
+  readonly run: (
+    args: readonly string[],
+    options?: Pick<RunOptions, "cwd" | "onErrorLine" | "maxOutputChars">,
+  ) => Promise<RunResult>;
   /**
    * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.
    */

@@ -12,8 +12,9 @@ import {
   type VerifyResult,
 } from "../../../../src/core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
+import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { CLOCK_TICK_MS } from "../flush.ts";
-import { checkUnused, deletePreviousData } from "../previous-data.ts";
+import { checkDeletable, deletePreviousData } from "../previous-data.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
 import { dataPathOf } from "../transfer/volume-access.ts";
@@ -31,6 +32,7 @@ const MEBIBYTE = 1024 * 1024;
 export async function restoreSnapshot(restic: Restic, request: RestoreRequest): Promise<void> {
   const { host, access, signal } = restic;
   const staging = stagingName("incoming", access.volumeId as VolumeId);
+  await checkNoUnmanagedContainers(host.volumes, request.volume);
   try {
     const path = await createStaging(host, staging);
     await restoreInto(restic, request, path, "restore");
@@ -96,14 +98,15 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
 /**
  * Throws if the restore would not fit on the disk. A snapshot's size includes the holes in sparse files. If restic can
  * restore holes, their size is estimated from the volume's current files and subtracted. With
- * `mayDeletePrevious`, a restore deletes the volume's current data if that is necessary and makes enough room.
+ * `deletableFingerprint`, a restore deletes the volume's current data if that is necessary and makes enough room.
  */
 async function ensureDiskSpace(
-  { host }: Restic,
-  { volume, snapshot, mayDeletePrevious }: RestoreRequest,
+  restic: Restic,
+  { volume, snapshot, deletableFingerprint }: RestoreRequest,
   path: string,
   { purpose, supportsSparseFiles }: { readonly purpose: Purpose; readonly supportsSparseFiles: boolean },
 ): Promise<void> {
+  const { host, signal } = restic;
   const { bytes = 0 } = snapshot;
   const { bytes: availableBytes } = await availableSpace(path);
   if (bytes <= availableBytes) return;
@@ -115,8 +118,11 @@ async function ensureDiskSpace(
     purpose === "restore" &&
     volumePath !== undefined &&
     neededBytes <= (await availableSpace(path, await usedSpace(volumePath))).bytes;
-  if (fitsAfterDeletion && mayDeletePrevious === true) {
-    await checkUnused(host, volume);
+  if (fitsAfterDeletion && deletableFingerprint !== undefined) {
+    await checkDeletable({ ...host, signal }, volume, deletableFingerprint);
+    await checkReadable(restic, snapshot.id, basename(path));
+    // The volume may have been used while the snapshot was read.
+    await checkDeletable({ ...host, signal }, volume, deletableFingerprint);
     return await deletePreviousData(host, volume);
   }
   const remedy =
@@ -130,6 +136,16 @@ async function ensureDiskSpace(
     "conflict",
     `the disk has room for ${Math.floor(availableBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}${alternative}`,
   );
+}
+
+/** Reads all data of a snapshot's folder, which needs no disk space. Rejects with `conflict`, which ends the restore. */
+async function checkReadable(restic: Restic, id: string, folder: string): Promise<void> {
+  const result = await restic.run(["dump", id, `/${folder}`], { maxOutputChars: 0 });
+  if (result.exitCode !== 0)
+    throw new DavitError(
+      "conflict",
+      `backup ${id} cannot be read completely, so --delete-previous does not delete the present data: ${resticError(result).message}`,
+    );
 }
 
 async function measureFiles(path: string): Promise<VerifyResult & { readonly holeBytes: number }> {

@@ -24,6 +24,17 @@ export async function compareFolders(previousPath: string, nextPath: string): Pr
   return total;
 }
 
+/** Leaves out the change times, which each new hard link updates. The order of the files does not matter. */
+export async function digestFolder(path: string): Promise<string> {
+  let sum = 0n;
+  const output = recordSplitter(async (records) => {
+    for (const record of records) sum += Bun.hash.xxHash64(record);
+  });
+  const findArgv = ["find", path, "-type", "f", "-printf", String.raw`%T@ %s %P\0`];
+  await runProgramOrThrow("cannot list the files of the second copy", findArgv, { output });
+  return sum.toString(16);
+}
+
 /** Replaces each shared file in the previous folder with a copy, so that a write to one folder cannot change the other. */
 export async function breakHardLinksBetween(previousPath: string, nextPath: string): Promise<void> {
   const paths: string[] = [];

@@ -19,6 +19,7 @@ type HistoryFile = {
   readonly legacyTransfer: string;
   readonly history: DataHistory;
   readonly operationId?: string;
+  readonly digest?: string | undefined;
 };
 
 /** The data of a volume on this node. `operationId` identifies the move, import, restore or sync that put it here. */
@@ -26,6 +27,8 @@ export type VolumeData = {
   readonly folder: DataFolder;
   readonly history?: DataHistory;
   readonly operationId?: string;
+  /** The digest that a replica had after its sync. It reveals writes from outside davit. */
+  readonly digest?: string | undefined;
 };
 
 export class HistoryFiles {
@@ -45,8 +48,8 @@ export class HistoryFiles {
     if (folder === undefined) return undefined;
     const file = parse(text);
     if (file?.inode !== folder.inode || file.legacyTransfer !== legacyTransfer) return { folder };
-    const { history, operationId } = file;
-    return { folder, history, ...(operationId === undefined ? {} : { operationId }) };
+    const { history, operationId, digest } = file;
+    return { folder, history, digest, ...(operationId === undefined ? {} : { operationId }) };
   }
 
   /** Whether neither a label nor a history file shows that davit has ever created or used the volume. */

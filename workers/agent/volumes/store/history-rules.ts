@@ -141,12 +141,13 @@ export function activatedHistory(
     return { volume, dataId: operationId, lineage: content.lineage, role: "primary", usedAtMs: nowMs };
   if (content.kind === "unfinished")
     return { volume: content.volume, dataId: operationId, lineage: nextLineage(operationId), role: "stale" };
-  const { dataId, lineage, copyCount } = content.source;
+  const { dataId, lineage, copyCount, lastStarts } = content.source;
   return {
     volume,
     dataId,
     lineage,
     ...(copyCount === undefined ? {} : { copyCount }),
+    ...(lastStarts && { lastStarts }),
     ...(folder.isEmpty ? {} : { hadFiles: true }),
     role: "replica",
     usedAtMs: content.copiedAtMs,
@@ -201,15 +202,20 @@ export function isSourceBehindReplica({ history }: VolumeData, { content }: Acti
 }
 
 /**
- * Whether a replica must be kept because the next copy lacks most of its data. `keptSizes` has the size of each replica
- * of the volume that the node already keeps for this reason. Kept replicas of less than half this replica's size do not
- * count towards `MAX_KEPT_REPLICAS`.
+ * Whether a replica must be kept because the next copy lacks most of its data, or because somebody has changed it since
+ * its sync. `keptSizes` has the size of each replica of the volume that the node already keeps for these reasons. Kept
+ * replicas of less than half this replica's size do not count towards `MAX_KEPT_REPLICAS`.
  */
-export function mustKeepReplica(comparison: DataComparison, keptSizes: readonly number[]): boolean {
-  const { files, bytes, removedFiles, removedBytes, unchangedFiles } = comparison;
+export function mustKeepReplica(
+  comparison: DataComparison & { readonly isChanged: boolean },
+  keptSizes: readonly number[],
+): boolean {
+  const { files, bytes, removedFiles, removedBytes, unchangedFiles, isChanged } = comparison;
   const isRewritten = unchangedFiles < minUnchangedFilesOf(files);
   const wouldLoseMostData = removedFiles > files / 2 || removedBytes > bytes / 2 || isRewritten;
-  return wouldLoseMostData && keptSizes.filter((size) => size >= bytes / 2).length < MAX_KEPT_REPLICAS;
+  // What was written to the replica itself has never been anywhere else, so no limit applies to it.
+  const limit = isChanged ? Infinity : MAX_KEPT_REPLICAS;
+  return (wouldLoseMostData || isChanged) && keptSizes.filter((size) => size >= bytes / 2).length < limit;
 }
 
 /** Returns the history of replaced data that is kept. */

@@ -2,11 +2,12 @@
 // is current. The store refuses to start tasks on outdated data. It also replaces a volume's data with staged data (new
 // data in a temporary volume), and preserves the old data. Each operation can be killed at any point and run again.
 
-import type { DataHistory } from "../../../../src/core/model/data-history.ts";
+import { type DataHistory, type TaskStart, withTaskStart } from "../../../../src/core/model/data-history.ts";
 import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { isImageVolumeName } from "../../../../src/core/model/mounts.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import { parseStagingName } from "../../../../src/core/model/staging-volume.ts";
 import {
   type ActivateRequest,
   type ActivateResponse,
@@ -16,6 +17,7 @@ import {
 } from "../../../../src/core/protocol/volume-store-calls.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { EngineVolume, EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
+import { activeContainersOf, checkRemovable } from "../check-containers.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
 import {
@@ -76,6 +78,8 @@ export class VolumeStore {
       const { folder, history } = data;
       const isUnmarked = history === undefined && (await this.#files.isUnmarked(volume));
       const marks = { ...(history && { history }), ...(isUnmarked && { unmarked: { isEmpty: folder.isEmpty } }) };
+      const isTemporary = isImageVolumeName(name) || parseStagingName(name) !== undefined;
+      const isLegacyData = history === undefined && !isUnmarked && !isTemporary;
       const lastBackup = parseLastBackup(await this.#input.disk.readFile(volume, LAST_BACKUP_FILE));
       const outsidePaths = hasImageVolumes && history?.role === "primary" ? await this.#outsidePathsOf(name) : [];
       result.push({
@@ -83,7 +87,7 @@ export class VolumeStore {
         labels,
         ...(outsidePaths.length > 0 && { outsidePaths }),
         ...(lastBackup && { lastBackup }),
-        modifiedAtMs: folder.modifiedAtMs,
+        modifiedAtMs: isLegacyData ? await this.#lastChangeMs(volume, data) : folder.modifiedAtMs,
         ...(folder.isEmpty && { isEmpty: true }),
         ...marks,
       });
@@ -98,7 +102,7 @@ export class VolumeStore {
   }
 
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
-  async admitTask(volumes: readonly VolumeAssignment[]): Promise<void> {
+  async admitTask(volumes: readonly VolumeAssignment[], service?: string): Promise<void> {
     for (const { name, lineage, hadHistory, hadGeneration, mustExist } of volumes) {
       const assignment = {
         role: "primary",
@@ -107,10 +111,12 @@ export class VolumeStore {
         ...(hadGeneration && { hadGeneration }),
       } as const;
       const history = await this.#assignRole({ volume: name, assignment });
-      // The last-used time is only informational, so the task does not wait for it to be saved.
-      if (history !== undefined) void this.#saveLastUsed(name);
-      else await this.#withLock(name, () => this.#ensureDataFolder({ volume: name, assignment }, mustExist));
+      if (history === undefined)
+        await this.#withLock(name, () => this.#ensureDataFolder({ volume: name, assignment }, mustExist));
     }
+    const start = service === undefined ? undefined : { service, atMs: this.#input.clock.nowMs() };
+    // The task does not wait for these times to be saved, because that would delay each wake-up.
+    for (const { name } of volumes) void this.#saveLastUsed(name, start);
   }
 
   /** Call it when a task's container has stopped. Records that the volumes were used until now. Never rejects. */
@@ -136,7 +142,8 @@ export class VolumeStore {
     const { volumes, disk } = this.#input;
     // This reads every file's attributes, so it runs without the lock. Otherwise `list` would have to wait.
     const keptBytes = await this.#prepareToKeepReplica(request);
-    const target = await this.#withLock(request.volume, () => this.#replaceData(request, keptBytes));
+    const digest = await this.#digestOfNextReplica(request);
+    const target = await this.#withLock(request.volume, () => this.#replaceData(request, keptBytes, digest));
     await disk.emptyTrash(target);
     await volumes.remove(request.staging);
     return (await this.#open(request.keepAs))?.history === undefined ? {} : { keptAs: request.keepAs };
@@ -164,7 +171,12 @@ export class VolumeStore {
       const hadHistory = request.assignment.role === "primary" && request.assignment.hadHistory === true;
       if (hadHistory && data.history === undefined && (await this.#files.isUnmarked(volume)))
         throw recreatedError(request.volume);
-      const history = historyWithRole(data.history, request, this.#input.newId());
+      const assigned = historyWithRole(data.history, request, this.#input.newId());
+      // davit 0.2.0 saves no time of the last use, and a power failure leaves an earlier one. The files show the truth.
+      const isSupersededNow = assigned.role === "stale" && (data.history?.role ?? "primary") === "primary";
+      const history = isSupersededNow
+        ? { ...assigned, usedAtMs: Math.max(assigned.usedAtMs ?? 0, await this.#lastChangeMs(volume, data)) }
+        : assigned;
       if (history !== data.history) await this.#files.write(volume, { ...data, history });
       const isCopied = request.assignment.role === "primary" && request.assignment.isCopied === true;
       return isCopied ? await this.#countCopy(volume, { ...data, history }) : history;
@@ -186,8 +198,8 @@ export class VolumeStore {
 
   /**
    * Checks whether the existing replica (the standby copy) must be preserved. That is the case if the staged copy is
-   * older than the replica, or lacks most of the replica's data. If so, breaks the hard links between the two, and
-   * returns the replica's size.
+   * older than the replica or lacks most of its data, or if somebody has changed the replica. If so, breaks the hard
+   * links between the two, and returns the replica's size.
    */
   async #prepareToKeepReplica(request: ActivateRequest): Promise<number | undefined> {
     const { disk } = this.#input;
@@ -196,9 +208,19 @@ export class VolumeStore {
     const isSourceBehind = isSourceBehindReplica(existing, request);
     if (!isSourceBehind && !mayDeleteExistingData(existing, request, false)) return undefined;
     const comparison = await disk.compareData(existing.volume, staged.volume);
-    if (!isSourceBehind && !mustKeepReplica(comparison, await this.#keptReplicaSizes(request.volume))) return undefined;
+    const isChanged = existing.digest !== undefined && existing.digest !== (await disk.digestData(existing.volume));
+    if (!isSourceBehind && !mustKeepReplica({ ...comparison, isChanged }, await this.#keptReplicaSizes(request.volume)))
+      return undefined;
     await disk.breakHardLinks(existing.volume, staged.volume);
     return comparison.bytes;
+  }
+
+  /** Only the sync of a replica sets `mayBeUnchanged`. A move needs no digest, and its services would wait for it. */
+  async #digestOfNextReplica({ volume, staging, mayBeUnchanged }: ActivateRequest): Promise<string | undefined> {
+    if (mayBeUnchanged !== true) return undefined;
+    const next = (await this.#open(staging)) ?? (await this.#open(volume));
+    const recorded = next?.history?.role === "replica" ? next.digest : undefined;
+    return recorded ?? (next && (await this.#input.disk.digestData(next.volume)));
   }
 
   async #keptReplicaSizes(name: string): Promise<readonly number[]> {
@@ -208,7 +230,11 @@ export class VolumeStore {
   }
 
   /** If `keptBytes` (the size of the existing replica) is given, that replica is kept instead of deleted. */
-  async #replaceData(request: ActivateRequest, keptBytes: number | undefined): Promise<EngineVolume> {
+  async #replaceData(
+    request: ActivateRequest,
+    keptBytes: number | undefined,
+    digest: string | undefined,
+  ): Promise<EngineVolume> {
     const { volumes, disk, clock, clusterId } = this.#input;
     const { volume: name, operationId } = request;
     const [staged, existing] = [await this.#open(request.staging), await this.#open(name)];
@@ -221,9 +247,10 @@ export class VolumeStore {
       if (existing === undefined || request.mayBeUnchanged !== true)
         throw new DavitError("conflict", STAGED_DATA_MISSING_MESSAGE);
       const history = activatedHistory(request, existing.folder, clock.nowMs());
-      await this.#files.write(existing.volume, { folder: existing.folder, history, operationId });
+      await this.#files.write(existing.volume, { folder: existing.folder, history, operationId, digest });
       return existing.volume;
     }
+    await checkRemovable(volumes, request.staging);
     const history = activatedHistory(request, staged.folder, clock.nowMs());
     const target = await volumes.create(name, { ...request.labels, "davit.cluster": clusterId });
     if (!isInDockerFolder(target))
@@ -237,7 +264,7 @@ export class VolumeStore {
         await disk.moveDataToTrash(target);
       else await this.#preserveOldData(existing, history, request.keepAs, keptBytes);
     }
-    await this.#files.write(target, { folder: staged.folder, history, operationId });
+    await this.#files.write(target, { folder: staged.folder, history, operationId, digest });
     await disk.moveData(staged.volume, target);
     return target;
   }
@@ -273,6 +300,10 @@ export class VolumeStore {
     return data && { ...data, volume };
   }
 
+  async #lastChangeMs(volume: EngineVolume, { folder }: VolumeData): Promise<number> {
+    return Math.max(folder.modifiedAtMs, await this.#input.disk.lastChangeMs(volume));
+  }
+
   #outsidePathsOf(name: string): Promise<readonly string[]> {
     const { volumes, disk } = this.#input;
     return findPathsOutsideVolume(volumes, name, async (volume) => (await disk.statData(volume))?.isEmpty !== false);
@@ -280,10 +311,7 @@ export class VolumeStore {
 
   /** Returns the names of the running containers that use the volume. */
   async #runningContainersUsing(name: string): Promise<readonly string[]> {
-    const containers = await this.#input.volumes.containersUsing(name);
-    return containers
-      .filter(({ state }) => ["running", "paused", "restarting"].includes(state))
-      .map((user) => user.name);
+    return (await activeContainersOf(this.#input.volumes, name)).map((user) => user.name);
   }
 
   #shouldSaveLastUsed({ role, usedAtMs = 0 }: DataHistory): boolean {
@@ -291,13 +319,14 @@ export class VolumeStore {
   }
 
   /** Never rejects, so that a full disk does not keep a task from starting. */
-  async #saveLastUsed(name: string): Promise<void> {
+  async #saveLastUsed(name: string, start?: TaskStart): Promise<void> {
     await this.#withLock(name, async () => {
       const opened = await this.#open(name);
       // For a replica, `usedAtMs` is the time at which the data was copied.
       if (opened?.history === undefined || opened.history.role === "replica") return;
       const { volume, history, ...data } = opened;
-      await this.#files.write(volume, { ...data, history: { ...history, usedAtMs: this.#input.clock.nowMs() } });
+      const used = { ...history, usedAtMs: this.#input.clock.nowMs() };
+      await this.#files.write(volume, { ...data, history: start === undefined ? used : withTaskStart(used, start) });
     }).catch(() => undefined);
   }
 

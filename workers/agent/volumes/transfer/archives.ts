@@ -1,11 +1,12 @@
 // Exports a volume as a tar archive, and unpacks an imported archive into a staging (temporary) volume.
 
 import { chmod, chown, stat } from "node:fs/promises";
-import type { DavitError } from "../../../../src/core/model/errors.ts";
+import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { DeletePreviousOptions } from "../../../../src/core/protocol/volume-transfer-calls.ts";
-import { formatBytes } from "../../plan/reasons.ts";
+import { formatBytes } from "../../../../src/core/model/format-bytes.ts";
+import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { checkUnused, deletePreviousData } from "../previous-data.ts";
+import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../previous-data.ts";
 import { runProgramOrThrow, programError, runProgram } from "../program.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
@@ -68,15 +69,18 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
  */
 export const importArchive: VolumeOperation<"importArchive"> = async (context, request) => {
   const { volume, staging, deletePrevious } = request;
+  await checkNoUnmanagedContainers(context.volumes, volume);
   if (deletePrevious !== undefined) await checkUnused(context, volume);
+  // The upload may last for hours, and a task may have the volume meanwhile.
+  const fingerprint = deletePrevious && (await fingerprintData(context, volume));
   const previousPath = (await context.volumes.inspect(volume))?.path;
   const previousStats = previousPath === undefined ? undefined : await stat(previousPath).catch(() => undefined);
   const replacedFiles = previousPath === undefined ? 0 : await countFiles(previousPath, context.signal);
   let isPreviousDataDeleted = false;
   const makeSpace = async (): Promise<void> => {
     if (isPreviousDataDeleted || replacedFiles === 0) throw noSpaceError("the archive does not fit");
-    if (deletePrevious === undefined) throw noSpaceBesidePreviousDataError();
-    await checkUnused(context, volume);
+    if (fingerprint === undefined) throw noSpaceBesidePreviousDataError();
+    await checkDeletable(context, volume, fingerprint);
     isPreviousDataDeleted = true;
     // This byte tells the coordinator that the previous data is about to be deleted.
     await context.output(Uint8Array.of(1));
@@ -130,7 +134,9 @@ async function unpack(
   const tar = ["tar", "--extract", "--preserve-permissions", ...ATTRIBUTE_OPTIONS, `--directory=${path}`];
   const result = await runProgram(tar, { input: checkedInput(), signal });
   if (result.stderrLines.some(isDiskFull)) throw noSpaceError("the disk is full");
-  if (result.exitCode !== 0) throw programError("cannot unpack the archive", result);
+  // Sending the same archive again would not help, so the error must not look like an outage.
+  if (result.exitCode !== 0)
+    throw new DavitError("conflict", programError("cannot unpack the archive", result).message);
   await runProgramOrThrow("cannot sync the disk", ["sync", "--file-system", path], { signal });
 }
 

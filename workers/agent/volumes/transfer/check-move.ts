@@ -7,14 +7,15 @@ import { DavitError, isNoSpaceError, reasonOf } from "../../../../src/core/model
 import type { CopyNames, DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { isEmptyFolder } from "../../state/disk.ts";
 import { ignoreMissingFile } from "../backup/walk.ts";
+import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { hasValidHistoryFile } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { activeContainersUsing, checkSpace, dataPathOf, FREE_SPACE_HINT, pathsOutsideVolume } from "./volume-access.ts";
+import { checkSpace, dataPathOf, FREE_SPACE_HINT, pathsOutsideVolume } from "./volume-access.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {
-  await checkNoUnmanagedContainers(context, volume);
+  await checkNoUnmanagedContainers(context.volumes, volume);
   const outsidePaths = await pathsOutsideVolume(context, volume);
   if (outsidePaths.length > 0)
     throw new DavitError("conflict", `${describeOutsidePaths(outsidePaths)}, so they would stay behind`, {
@@ -26,7 +27,7 @@ export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (contex
 export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (context, { volumes }) => {
   const needed = { bytes: 0, inodes: 0 };
   for (const { volume, staging, size, isKnown: hasCoordinatorRecord } of volumes) {
-    await checkNoUnmanagedContainers(context, volume);
+    await checkNoUnmanagedContainers(context.volumes, volume);
     await checkNoUnmanagedData(context, volume, hasCoordinatorRecord);
     const stagedPath = (await context.volumes.inspect(staging))?.path;
     const staged =
@@ -62,21 +63,6 @@ async function volumesDiskPath(context: OperationContext): Promise<string> {
   const path = existing?.path ?? (await createStaging(context, temporaryVolume));
   if (existing === undefined) await discardStaging(context, temporaryVolume);
   return dirname(dirname(path));
-}
-
-async function checkNoUnmanagedContainers(context: OperationContext, volume: string): Promise<void> {
-  const unmanagedContainers = (await activeContainersUsing(context, volume)).filter(
-    ({ labels }) => labels["davit.task"] === undefined,
-  );
-  if (unmanagedContainers.length === 0) return;
-  const names = unmanagedContainers.map(({ name }) => name).join(", ");
-  throw new DavitError(
-    "conflict",
-    `container ${names} uses volume ${volume}, and davit does not manage that container`,
-    {
-      hint: "stop the container on that node, then move the volume again",
-    },
-  );
 }
 
 /**

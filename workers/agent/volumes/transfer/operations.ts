@@ -4,9 +4,11 @@ import type { TransferOperations } from "../../../../src/core/protocol/volume-tr
 import { readSnapshotIds } from "../backup/known-snapshots.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { withOperationLock } from "../operation-lock.ts";
+import { fingerprintData } from "../previous-data.ts";
 import { discardStaging } from "../staging.ts";
 import { exportArchive, importArchive } from "./archives.ts";
 import { checkMoveSource, checkMoveTarget } from "./check-move.ts";
+import { checkOldData } from "./check-old-data.ts";
 import { pauseContainers, resumeContainers } from "./pause.ts";
 import { describeCopy, prepareCopy } from "./prepare-copy.ts";
 import { receiveFiles, sendFiles } from "./rsync.ts";
@@ -35,6 +37,8 @@ export const TRANSFER_OPERATIONS: { readonly [Name in keyof TransferOperations]:
   checkMoveSource,
   checkMoveTarget,
   listRecordedSnapshots: async (context, { volume }) => await readSnapshotIds(await dataPathOf(context, volume)),
+  fingerprintData: (context, { volume }) => fingerprintData(context, volume),
+  checkOldData,
   pauseUsers: pauseContainers,
   resumeUsers: resumeContainers,
 };

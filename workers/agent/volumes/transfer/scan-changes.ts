@@ -14,7 +14,8 @@ import { flushArgv, timeBeforeFlush } from "../flush.ts";
 import type { VolumeOperationDeps, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow } from "../program.ts";
 import { type FileRecord, listAndHashFiles, parseRecord, recordSplitter } from "./listing.ts";
-import { activeContainersUsing, dataPathOf } from "./volume-access.ts";
+import { activeContainersOf } from "../check-containers.ts";
+import { dataPathOf } from "./volume-access.ts";
 
 /** With less free space than this, listings go to tmpfs, so that a volume can still move off a full disk. */
 const MIN_FREE_BYTES = 64 * 1024 * 1024;
@@ -40,7 +41,7 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
   const { volume, isFinal: isVolumeIdle, folderIds } = request;
   const path = await dataPathOf(context, volume);
   const writers = isVolumeIdle
-    ? (await activeContainersUsing(context, volume)).filter(({ state }) => state !== "paused")
+    ? (await activeContainersOf(context.volumes, volume)).filter(({ state }) => state !== "paused")
     : [];
   if (writers.length > 0)
     throw new DavitError(

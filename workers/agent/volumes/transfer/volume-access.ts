@@ -2,8 +2,7 @@
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
-import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
-import { formatBytes } from "../../plan/reasons.ts";
+import { formatBytes } from "../../../../src/core/model/format-bytes.ts";
 import { isEmptyFolder } from "../../state/disk.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
@@ -24,16 +23,6 @@ export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string)
     {
       hint: "copy the data yourself",
     },
-  );
-}
-
-/** Returns the containers that can write to the volume, now or when they are resumed. */
-export async function activeContainersUsing(
-  { volumes }: VolumeOperationDeps,
-  name: string,
-): Promise<readonly MountingContainer[]> {
-  return (await volumes.containersUsing(name)).filter(({ state }) =>
-    ["running", "paused", "restarting"].includes(state),
   );
 }
 

@@ -1,0 +1,20 @@
+// Keeps davit from advising an admin to hand another stack's backups to a confined token. A repository finds backups by
+// the volume's name only, and a name such as `shop_a_data` fits both the stack `shop` and a removed `shop_a`. Pure.
+
+import { fitsOneStack, grantsOf } from "../../confinement/stack-scope.ts";
+import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
+import { isLegacyEarlierBackupsMessage } from "../../facts/legacy-texts.ts";
+import { isGranted } from "../../model/grants.ts";
+import type { Volume } from "../../model/records.ts";
+import type { BackupFailureText } from "../../model/volume-backup.ts";
+import type { State } from "../../model/world.ts";
+
+/** Returns the failure's message, or another one if that advises to restore or displace what may be another stack's. */
+export function describeBackupFailure(state: State, volume: Volume | undefined, failure: BackupFailureText): string {
+  const { message, hasEarlierBackups = isLegacyEarlierBackupsMessage(message) } = failure;
+  if (!hasEarlierBackups || volume?.stack === undefined || fitsOneStack(volume.name)) return message;
+  const grant = `volume=${volume.name}`;
+  if (confinedPatternsOf(state, volume.stack).length === 0 || isGranted(grantsOf(state, volume.stack), grant))
+    return message;
+  return `the volume is new to davit, but its repository has backups of an earlier volume named ${volume.name}. They may be another stack's, and a confined token has access to this volume. Give the volume another name. If the token may have that data, an admin can add the grant ${grant}`;
+}

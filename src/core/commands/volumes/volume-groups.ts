@@ -1,0 +1,69 @@
+// Finds the volumes that must change their node together, because a task needs all of its volumes on one node. A
+// volume's pin is the record of which nodes hold its data. Pure.
+
+import { sidecarsByMainId } from "../../facts/sidecars.ts";
+import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
+import { canMountTogether } from "../../facts/per-replica-volumes.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Service, Volume } from "../../model/records.ts";
+import type { State } from "../../model/world.ts";
+import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
+
+/**
+ * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. Considers
+ * only volumes whose data is on `dataNodeId`, or that have a stale or conflicting copy on `staleCopyNodeId`. Volumes
+ * whose data was abandoned (`volume forget`) count only with `includesForgotten`.
+ */
+export function volumeGroupOf(
+  state: State,
+  volume: Volume,
+  dataNodeId: NodeId,
+  staleCopyNodeId?: NodeId,
+  includesForgotten = false,
+): readonly Volume[] {
+  const group = new Set([volume]);
+  const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
+    const pin = state.volumePin.get(id);
+    const { staleNodeIds = [], tiedNodeIds, conflict } = pin ?? {};
+    const nodeIds = dataNodesOf(pin);
+    const otherCopies = [...((conflict ?? tiedNodeIds) === undefined ? [] : (pin?.nodeIds ?? [])), ...staleNodeIds];
+    const hasData = nodeIds.length === 1 || conflict !== undefined || (includesForgotten && nodeIds.length === 0);
+    return nodeIds.includes(dataNodeId) || (hasData && otherCopies.some((nodeId) => nodeId === staleCopyNodeId));
+  });
+  const services = [...state.service.values()].filter(
+    (service) => !isGlobalService(service) || isMountedOnlyGlobally(state, volume),
+  );
+  const sidecars = sidecarsByMainId(state);
+  // A main service and its sidecars run on one node, so their volumes belong together too.
+  const units = services.map((service) => [
+    service,
+    ...(sidecars.get(service.id) ?? []).map((sidecar) => sidecar.service),
+  ]);
+  const mounts = (unit: readonly Service[], candidate: Volume): boolean =>
+    unit.some((service) => mountsVolume(state, service, candidate));
+  // The loop also visits the volumes that it adds to the set.
+  for (const member of group)
+    for (const unit of units.filter((candidate) => mounts(candidate, member)))
+      for (const other of volumesOnNode) if (mounts(unit, other) && canMountTogether(member, other)) group.add(other);
+  return [...group].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/**
+ * Returns the volumes that must be reassigned to node `to`: this volume and those mounted together with it, except any
+ * whose current data is already there. Restoring one volume may have left the group on different nodes. With
+ * `includesForgotten`, it also returns those whose data was forgotten and that have an old copy on `to`.
+ */
+export function volumesToSwitch(
+  state: State,
+  volume: Volume,
+  to: NodeId,
+  includesForgotten = false,
+): readonly Volume[] {
+  if (isMountedOnlyGlobally(state, volume)) return [];
+  const [from = to] = dataNodesOf(state.volumePin.get(volume.id)).filter((id) => id !== to);
+  return volumeGroupOf(state, volume, from, to, includesForgotten).filter((member) => {
+    const pin = state.volumePin.get(member.id);
+    const nodeIds = (isSharedWithGlobalService(state, member) ? pin?.tiedNodeIds : undefined) ?? pin?.nodeIds ?? [];
+    return pin?.conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
+  });
+}

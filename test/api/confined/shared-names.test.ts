@@ -1,0 +1,157 @@
+// Tests that a confined stack and somebody else do not share an object only because they use the same name.
+
+import { describe, expect, test } from "vitest";
+import type { StackSpec } from "../../../src/contract/service-spec.ts";
+import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
+import { deploy, refusal } from "../serving.ts";
+
+const onNetwork = (network: object, name = "ci"): StackSpec =>
+  stack({ networks: ["n"] }, { networks: { n: network } }, name);
+const withVolume = (volume: object, name = "ci"): StackSpec => stack(MOUNTS_D, { volumes: { d: volume } }, name);
+const usingSecret = (secret: string, name = "ci"): StackSpec =>
+  stack({ secrets: ["s"] }, { secrets: { s: { name: secret, external: true } } }, name);
+const withSecret = (secret: string, name = "ci"): StackSpec => ({
+  ...usingSecret(secret, name),
+  secrets: [{ name: secret, data: btoa(name) }],
+});
+
+describe("a name whose object was removed before a rollback", () => {
+  async function rolledBackTo(spec: StackSpec) {
+    const serving = await setUp();
+    for (const one of [spec, stack()]) {
+      await deploy(serving.ci, one);
+      serving.backend.run(60_000);
+    }
+    await serving.ci("POST /v1/services/{ref}/rollback", { ...X, body: {} });
+    serving.backend.run(60_000);
+    return serving;
+  }
+
+  test("cannot become a shared secret until it is granted", async () => {
+    const serving = await rolledBackTo(withSecret("ci_key"));
+    const create = () => serving.client("PUT /v1/secrets/{name}", { name: "ci_key", body: { data: btoa("x") } });
+    expect(await refusal(create())).toMatchObject({
+      code: "conflict",
+      message: expect.stringContaining("the secret ci_key: ci_x refers to that name"),
+      hint: expect.stringContaining("davit grant add ci secret=ci_key"),
+    });
+    await grant(serving, "ci", "secret=ci_key");
+    await create();
+  });
+
+  test("cannot become another stack's network, or an external one, until the last task that names it has stopped", async () => {
+    const { ci, client, backend } = await rolledBackTo(onNetwork({}));
+    const others = [onNetwork({ name: "ci_n" }, "blog"), onNetwork({ name: "ci_n", external: true }, "blog")];
+    await deploy(ci, stack());
+    for (const spec of others) expect((await refusal(deploy(client, spec))).message).toContain("ci_x refers to");
+    backend.run(60_000);
+    await deploy(client, onNetwork({ name: "ci_n" }, "blog"));
+  });
+
+  test("can be given to a new object of the stack itself", async () => {
+    const { ci } = await rolledBackTo(withSecret("ci_key"));
+    await expect(deploy(ci, withSecret("ci_key"))).resolves.toMatchObject({ stack: "ci" });
+  });
+});
+
+test("a later stack cannot create the service that a confined stack names, and its token does not learn who does", async () => {
+  const serving = await setUp();
+  const follower = { image: "web:v1", "x-davit": { affinity: [{ service: "a_x", required: false }] } };
+  await deploy(serving.ci, stack({}, { services: { x: follower, a_x: { image: "web:v1" } } }));
+  await serving.ci("DELETE /v1/services/{ref}", { ref: "ci_a_x" });
+  const later = stack({}, {}, "ci_a");
+  expect((await refusal(deploy(serving.client, later))).hint).toContain("davit grant add ci service=ci_a_x");
+  const { ci: other } = await confinedTo(serving, "ci_a");
+  const { message, hint } = await refusal(deploy(other, later));
+  expect(`${message} ${hint}`).toMatch(/that name is in use outside the stack choose another name, or ask an admin$/);
+});
+
+describe.each([
+  ["network=common", onNetwork({ name: "common" }), onNetwork({ name: "common", external: true }, "blog")],
+  ["volume=common", withVolume({ name: "common" }), withVolume({ name: "common", external: true }, "blog")],
+  ["secret=common", withSecret("common"), usingSecret("common", "blog")],
+])("an object that a token has created with the grant %s", (needed, own, others) => {
+  async function afterRemovalOfGrant() {
+    const serving = await setUp();
+    await grant(serving, "ci", needed);
+    await deploy(serving.ci, own);
+    serving.backend.run(30_000);
+    await serving.client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: [needed] } });
+    return serving;
+  }
+
+  test("is not granted once the grant is removed, and the token can still remove it", async () => {
+    const { ci } = await afterRemovalOfGrant();
+    expect(await ci("GET /v1/grants")).toMatchObject([{ missing: [needed] }]);
+    expect(JSON.stringify(await ci("GET /v1/status"))).toContain("Remove the services that have these settings");
+    expect(await forbidden(ci("POST /v1/services/{ref}/restart", X))).toContain(needed);
+    expect(await forbidden(ci.exec("ci_x.1", { argv: ["sh"], tty: false }))).toContain(needed);
+    await ci("DELETE /v1/stacks/{name}", { name: "ci", volumes: true });
+  });
+
+  test("cannot be used by another stack until it is granted again", async () => {
+    const serving = await afterRemovalOfGrant();
+    expect((await refusal(deploy(serving.client, others))).message).toContain("belongs to the confined stack ci");
+    await grant(serving, "ci", needed);
+    await deploy(serving.client, others);
+  });
+
+  test("differs from one that an admin has deployed in the stack, which other stacks can use", async () => {
+    const { client } = await setUp();
+    await deploy(client, own);
+    await expect(deploy(client, others)).resolves.toMatchObject({ stack: "blog" });
+  });
+});
+
+test("a later stack's new volume does not get the data that a confined stack's removed volume has left", async () => {
+  const { ci, client, backend } = await setUp();
+  await deploy(ci, withVolume({ name: "ci_e_d" }));
+  backend.run(30_000);
+  await ci("DELETE /v1/stacks/{name}", { name: "ci" });
+  backend.run(30_000);
+  await ci("DELETE /v1/volumes/{ref}", { ref: "ci_e_d", data: false });
+  expect((await refusal(deploy(client, withVolume({}, "ci_e")))).message).toContain(
+    "of the confined stack ci has left",
+  );
+  await deploy(client, withVolume({ name: "ci_e_d", external: true }, "ci_e"));
+});
+
+test("a confined token can give up a network that is no longer granted, while another stack keeps it", async () => {
+  const serving = await setUp();
+  const { ci, client, backend } = serving;
+  await grant(serving, "ci", "network=common");
+  await deploy(ci, onNetwork({ name: "common" }));
+  await deploy(client, onNetwork({ name: "common", external: true }, "blog"));
+  await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["network=common"] } });
+  await ci("DELETE /v1/services/{ref}", X);
+  backend.run(30_000);
+  await expect(deploy(ci, stack())).resolves.toMatchObject({ stack: "ci" });
+});
+
+test("a confined token can cancel a job's run after a grant was removed, but cannot start another", async () => {
+  const serving = await setUp();
+  const { ci, client, backend } = serving;
+  await grant(serving, "ci", "dns=9.9.9.9");
+  await deploy(ci, stack({ dns: ["9.9.9.9"], deploy: { mode: "replicated-job" } }));
+  backend.run(1_000);
+  await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["dns=9.9.9.9"] } });
+  await ci("POST /v1/jobs/{ref}/cancel", X);
+  backend.run(30_000);
+  expect(await forbidden(ci("POST /v1/jobs/{ref}/run", X))).toContain("dns=9.9.9.9");
+});
+
+test.each([
+  ["port=9000", { ports: [{ target: 80, published: 9000, mode: "host" }] }],
+  ["host=ci.test", { ...route("ci.test"), command: "old" }],
+])(
+  "the grant %s is listed as missing until the last old task that has the setting has stopped",
+  async (needed, keys) => {
+    const { ci, client, backend } = await setUp();
+    await deploy(client, stack(keys));
+    backend.run(30_000);
+    await deploy(ci, stack());
+    expect(await client("GET /v1/grants")).toMatchObject([{ stack: "ci", missing: [needed] }]);
+    backend.run(60_000);
+    expect(await client("GET /v1/grants")).toEqual([]);
+  },
+);

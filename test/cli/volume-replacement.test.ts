@@ -1,0 +1,165 @@
+// Tests the checks and warnings of imports and restores, and which commands end a waiting one.
+
+import { expect, test } from "vitest";
+import { autoPromote } from "../../src/core/commands/volumes/promote-volume-replica.ts";
+import { importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { nextLineage } from "../../src/core/model/data-history.ts";
+import { deploy } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { Harness } from "./harness.ts";
+import { N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";
+
+test("a volume import that may delete the previous data is refused on a node that has only an outdated copy of the volume", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [N1, N2], hasReplacedData: true });
+  const query = { node: "n2", deletePrevious: true, size: 1 };
+  await expect(client.importVolume("shop_data", query, (async function* () {})())).rejects.toThrow(
+    "would delete an old copy on n2",
+  );
+});
+
+test("restoring a volume to another node warns that the volume's second copy is newer, and that the service's other volume stays behind", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const { container } = store.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+  await deploy(
+    client,
+    stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
+  );
+  backend.run(60_000);
+  state.volumeReplica.set(id, {
+    id,
+    volumeIds: [...state.volume.values()].map((one) => one.id),
+    nodeId: N2,
+    snapshotAtMs: nowMs,
+  });
+  const cli = new Harness({ client, answers: ["n", "n"] });
+  await cli.run("volume", "restore", "shop_data", "--node", "n1");
+  expect(cli.stderr).not.toContain("warning");
+  await cli.run("volume", "restore", "shop_data", "--node", "n2");
+  expect(cli.stderr).toContain("warning: the second copy on n2 is newer than the last backup");
+  expect(cli.stderr).toContain("warning: shop_store also mounts shop_logs, which stays on n1");
+  expect(cli.stderr).toContain("Its second copy on n2 becomes an old copy");
+});
+
+test("`volume restore` warns if an old copy is newer than the last backup", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.lose(N1);
+  for (const ageHours of [1, 3]) {
+    const lastBackup = { atMs: backend.model.nowMs - ageHours * 3_600_000, snapshot: "a", bytes: 1 };
+    backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("volume", "restore", "shop_data", "--node", "n2");
+    expect(cli.stderr.includes("the old copy on n2 is newer than the last backup")).toBe(ageHours === 3);
+  }
+});
+
+test("an import fails if the volume has changed to another node during the upload", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const receiveVolume = backend.receiveVolume.bind(backend);
+  backend.receiveVolume = (...upload) => {
+    state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] });
+    return receiveVolume(...upload);
+  };
+  const archive = (async function* () {
+    yield new Uint8Array(1_024);
+  })();
+  await expect(client.importVolume("shop_data", { allowEmpty: true }, archive)).rejects.toThrow("its data is on n2");
+  expect(state.volumeTransfer.size).toBe(0);
+});
+
+test("the question of a volume restore gives the backup's age, and says if the data has been replaced since", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], lineage: nextLineage("imported") });
+  for (const generation of ["earlier", "imported"]) {
+    const lastBackup = { atMs: nowMs, snapshot: "a1", bytes: 1, origin: { nodeId: N1, generation } };
+    state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("volume", "restore", "shop_data");
+    const [question = ""] = cli.asked;
+    expect(question).toMatch(/with its newest backup, which is .+ old/);
+    expect(question.includes("of earlier data")).toBe(generation === "earlier");
+  }
+});
+
+test("a restore of the newest backup names the last backup with the data if the volume had been emptied", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const lastBackupBeforeDataLoss = { snapshot: "a1", bytes: 900 };
+  const lastBackup = { atMs: nowMs, snapshot: "b2", bytes: 1, retentionPauses: ["data_loss" as const] };
+  state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup, lastBackupBeforeDataLoss });
+  const restore = async (...flags: readonly string[]): Promise<Harness> => {
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("volume", "restore", "shop_data", ...flags);
+    return cli;
+  };
+  expect((await restore()).asked.join()).toContain("lacks much of the data of an older backup");
+  expect((await restore("--snapshot", "a1")).stderr).not.toContain("warning");
+  expect((await restore("--yes", "--detach")).stderr).toContain("davit volume restore shop_data --snapshot a1");
+});
+
+test("`volume forget` does not take a waiting import for its own", async () => {
+  const { backend, client } = await serveShop();
+  backend.model.node("n3");
+  await backend.mutate(importVolume({ ref: "shop_data", worldOf: () => backend.world() }));
+  backend.model.lose(N1);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "forget", "shop_data"), cli.stderr).toBe(0);
+  expect(cli.stderr).not.toContain("every suitable node");
+});
+
+test.each([
+  ["promote", "shop_data"],
+  ["adopt", "shop_data"],
+  ["use", "shop_data"],
+  ["use", "replaced"],
+])("`volume %s %s` ends a restore that waits to put a backup on the same node", async (verb, ref) => {
+  const { backend, client } = await serveShopWithReplacedData();
+  const { state, nowMs } = backend.model;
+  const [{ id } = expect.fail("no volume")] = state.volume.values();
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeBackup.set(id, { id, repository: "n1:/b" });
+  backend.model.lose(N1);
+  await client("POST /v1/volumes/{ref}/restore", { ref: id, body: { node: "n2" } });
+  expect(state.volumeBackup.get(id)?.run?.kind).toBe("restore");
+  if (verb === "promote") await client("POST /v1/volumes/{ref}/promote", { ref });
+  else if (verb === "adopt") await client("POST /v1/volumes/{ref}/forget", { ref, body: { node: "n2" } });
+  else await client("POST /v1/volumes/{ref}/use", { ref, body: { node: "n2" } });
+  expect(state.volumeBackup.get(id)?.run).toBeUndefined();
+});
+
+test("a running service on a paused node is not stopped for an import, a restore or for replaced data", async () => {
+  const { backend, client } = await serveShopWithReplacedData();
+  const { state } = backend.model;
+  for (const { id } of state.volume.values()) {
+    state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1] });
+    state.volumeBackup.set(id, { id, repository: "/b" });
+  }
+  expect(await new Harness({ client }).run("node", "pause", "n1")).toBe(0);
+  await expect(client("POST /v1/volumes/{ref}/restore", { ref: "shop_data", body: {} })).rejects.toThrow(
+    "n1 is paused",
+  );
+  await expect(client("POST /v1/volumes/{ref}/use", { ref: "replaced", body: {} })).rejects.toThrow("n1 is paused");
+  const archive = (async function* () {
+    yield new Uint8Array(1_024);
+  })();
+  await expect(client.importVolume("shop_data", { allowEmpty: true }, archive)).rejects.toThrow("n1 is paused");
+});
+
+test("`auto_promote` ends a restore that waits to put a backup on the node of the second copy", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const [volume = expect.fail("no volume"), node = expect.fail("no node")] = [state.volume.get(id), state.node.get(N1)];
+  state.volume.set(id, { ...volume, copy: { everyMs: 60_000, promoteMs: 3_600_000 } });
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeBackup.set(id, { id, repository: "n1:/b" });
+  backend.model.lose(N1);
+  state.node.set(N1, { ...node, confirmedDeadAtMs: nowMs });
+  await client("POST /v1/volumes/{ref}/restore", { ref: id, body: { node: "n2" } });
+  await backend.mutate(autoPromote(id, () => backend.world(), nowMs));
+  expect([state.volumePin.get(id)?.nodeIds, state.volumeBackup.get(id)?.run]).toEqual([[N2], undefined]);
+});

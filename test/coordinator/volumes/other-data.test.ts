@@ -1,0 +1,78 @@
+// Tests that davit names a host's own Docker volume that has the name of one of the cluster's, and leaves it alone.
+
+import { expect, test } from "vitest";
+import { addNode } from "../../../src/core/commands/add-node.ts";
+import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
+import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { Volume } from "../../../src/core/model/records.ts";
+import { Shop } from "../../core/commands/shop-with-data.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { HistoryCluster } from "./history-cluster.ts";
+
+/** Long enough for every node to list its volumes again. */
+const REFRESH_TURN_MS = 20_000;
+
+async function withOtherDataOnN2(copy?: Volume["copy"]): Promise<HistoryCluster> {
+  const cluster = new HistoryCluster(copy);
+  cluster.disk("n2").put("data", ["other"]);
+  await cluster.write("a");
+  return cluster;
+}
+
+test.each([
+  [undefined, "which davit leaves alone"],
+  [{ kind: "global" } as const, "and a task there gets its data"],
+])("a join names the host's own volume that has the name of one of the cluster's (mode: %j)", (mode, consequence) => {
+  const { state, nowMs } = new Shop(mode).world;
+  const template = state.node.get(asId("n1")) ?? expect.fail("no node");
+  const node = { ...template, id: asId<"node">("n3"), name: "n3", hostKey: "key of n3" };
+  const data = {
+    volumeExistsByName: new Map(),
+    hasVolumesOfOtherCluster: false,
+    plainVolumeNames: ["data", "unrelated"],
+  };
+  const { dataMessage } = addNode(node, data)(state, commandContext(nowMs)).result;
+  expect(dataMessage).toContain(`it already has a Docker volume data, ${consequence}`);
+  expect(dataMessage).not.toContain("unrelated");
+});
+
+test("a node with other data is listed, and gets neither a move nor a restore until that data is gone", async () => {
+  const cluster = await withOtherDataOnN2();
+  const { worldOf } = cluster;
+  expect(cluster.view()).toMatchObject({ nodes: ["n1"], otherDataOn: ["n2"] });
+  await expect(cluster.run(moveVolume({ ref: "data", worldOf }))).rejects.toThrow("n2: it has other data");
+  const source = { repository: "/mnt", volume: "data", password: "password" };
+  const restore = restoreVolume({
+    ref: "data",
+    snapshot: "latest",
+    node: "n2",
+    source,
+    worldOf,
+    isConnected: () => false,
+  });
+  await expect(cluster.run(restore)).rejects.toThrow("n2 has other data");
+  cluster.disk("n2").entries.delete("data");
+  await cluster.wait(REFRESH_TURN_MS);
+  expect(cluster.view().otherDataOn).toBeUndefined();
+});
+
+test("a second copy goes to a node without other data", async () => {
+  const cluster = await withOtherDataOnN2({ everyMs: 60_000 });
+  await cluster.wait(REFRESH_TURN_MS);
+  expect(cluster.view().noCopyReason).toContain("n2: it has other data");
+  cluster.shop.join("n3");
+  await cluster.wait(REFRESH_TURN_MS);
+  expect([cluster.disk("n2").writesOf("data"), cluster.disk("n3").writesOf("data")]).toEqual([["other"], ["a"]]);
+});
+
+test("after `volume forget`, a task gets other data only if the user chooses it", async () => {
+  const cluster = await withOtherDataOnN2();
+  cluster.setReady("n1", false);
+  await cluster.run(abandonVolumeData({ ref: "data", isConnected: (id) => id !== "n1" }));
+  await expect(cluster.write("lost")).rejects.toThrow("other data in a Docker volume data");
+  await cluster.use("data", "n2");
+  expect(await cluster.write("b")).toEqual(["other", "b"]);
+  expect(cluster.view().otherDataOn).toBeUndefined();
+});

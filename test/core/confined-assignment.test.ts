@@ -1,0 +1,28 @@
+// Tests that a node learns which tasks belong to the stack of a confined token.
+
+import { expect, test } from "vitest";
+import { taskAssignment } from "../../src/core/assignments/assignments.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import type { UserToken } from "../../src/core/model/records.ts";
+import { buildServiceSection } from "../../src/core/routes/service-routes.ts";
+import { template, WorldModel } from "../fakes/world-model.ts";
+
+test.each([
+  [{ stack: "shop*", confined: true }, true],
+  [{ stack: "shop" }, undefined],
+  [{ stack: "blog", confined: true }, undefined],
+])("with the token %o, `isConfined` of a task and a service of the stack shop is %s", (settings, isConfined) => {
+  const model = new WorldModel();
+  model.node("n1");
+  model.deploy("shop_web", { kind: "replicated", replicas: 1 }, template({ image: "web:v1" }));
+  model.planUntilIdle();
+  const { state } = model;
+  for (const [key, version] of state.serviceVersion)
+    state.serviceVersion.set(key, { ...version, spec: { ...version.spec, stack: "shop" } });
+  const token = { id: asId("ci"), name: "ci", role: "deployer", ...settings } as UserToken;
+  state.userToken.set(token.id, token);
+  expect([...state.task.values()].map((task) => taskAssignment(state, task).isConfined)).toEqual([isConfined]);
+  expect([...state.service.values()].map(({ id }) => buildServiceSection(state, id, [])?.isConfined)).toEqual([
+    isConfined,
+  ]);
+});

@@ -1,0 +1,242 @@
+// Lists the mutants of volumes and backups in code that the simulator does not run, such as the calls of rsync, tar and
+// restic. Each names the unit test that must catch it.
+
+import type { Mutant } from "./mutant.ts";
+
+const BACKUPS = "test/coordinator/volumes/restic-client.test.ts";
+const TRANSFERS = "test/agent/volumes/transfer.test.ts";
+const COMMANDS = "test/cli/volume-backups.test.ts";
+const REPLACED_DATA = "test/core/commands/volumes/replaced-data.test.ts";
+
+export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
+  {
+    name: "a backup's commands may name a service in which they never run",
+    in: "validateBackup",
+    find: "hookServiceError(volume, services)",
+    replace: "undefined",
+    test: { file: COMMANDS, title: "backup hooks for a service that does not mount the volume" },
+  },
+  {
+    name: "a volume that mounts a folder of the host may have backups, which are empty",
+    in: "validateBackup",
+    find: "uncopyableReason(volume)",
+    replace: "undefined",
+    test: { file: COMMANDS, title: "sets backups for a bind-backed volume" },
+  },
+  {
+    name: "a carriage return becomes part of a repository's password",
+    in: "cleanSecrets",
+    find: String.raw`.replace(/[\r\n]+$/, "")`,
+    replace: "",
+    test: { file: BACKUPS, title: "strips line breaks" },
+  },
+  {
+    name: "a failure inside the pipe of a backup's command passes",
+    in: "withPipefail",
+    find: "return [...shell, text, ...args];",
+    replace: "return argv;",
+    test: { file: BACKUPS, title: "fails inside a shell pipe" },
+  },
+  {
+    name: "a backup with unreadable files succeeds",
+    in: "createSnapshot",
+    find: "total === 0 ?",
+    replace: "true ?",
+    test: { file: BACKUPS, title: "for a file that still exists, the backup fails" },
+  },
+  {
+    name: "a trial restore passes although a file is missing",
+    in: "findDifferences",
+    find: "fingerprint === undefined ||",
+    replace: "fingerprint === undefined || restoredFingerprint === undefined ||",
+    test: { file: BACKUPS, title: "detects a missing file" },
+  },
+  {
+    name: "a restore fills the holes of sparse files",
+    in: "restoreInto",
+    find: 'supportsSparseFiles ? ["--sparse"] : []',
+    replace: "[]",
+    test: { file: BACKUPS, title: "a sparse file that is larger than the disk" },
+  },
+  {
+    name: "a move misses the files of a renamed folder",
+    in: "RECORD_FORMAT",
+    find: "%i %C@ %y",
+    replace: "0 %T@ %y",
+    test: { file: TRANSFERS, title: "two folders with equal-looking files swap names" },
+  },
+  {
+    name: "an export has zeros in place of what it could not read",
+    in: "exportArchive",
+    find: "stderrLines.length === 0 &&",
+    replace: "",
+    test: { file: TRANSFERS, title: "a volume export fails if a file cannot be read" },
+  },
+  {
+    name: "a move waits for the open connections of the only task",
+    in: "PlanBuilder.stopForReplacement",
+    find: "isNotRunning || hasDrainTime || tasks.some(isServing)",
+    replace: "true",
+    test: { file: "test/core/commands/volumes/volume-transfers.test.ts", title: "without draining its connections" },
+  },
+  {
+    name: "the files in an image's own VOLUME are deleted with their container",
+    in: "findEmptyImageVolumes",
+    find: "entries?.length === 0",
+    replace: "true",
+    test: { file: "test/agent/engine-answers.test.ts", title: "VOLUME paths only if they are empty" },
+  },
+  {
+    name: "a deployment after a restore of the coordinator brings back an older image",
+    in: "findMissingImages",
+    find: "findings.flatMap(({ outdated }) => outdated)",
+    replace: "[]",
+    test: { file: "test/core/restore/record-missing.test.ts", title: "pushed images after a restore" },
+  },
+  {
+    name: "a preview's expiry deletes the replaced data of a shared volume",
+    in: "removeStack",
+    find: "withoutOldDataOfKeptVolumes(candidates)",
+    replace: "candidates",
+    test: { file: REPLACED_DATA, title: "keeps the replaced data of a volume that another stack mounts" },
+  },
+  {
+    name: "the removal of a stack deletes the replaced data of an external volume",
+    in: "withoutOldDataOfKeptVolumes",
+    find: "volume.external ?",
+    replace: "false ?",
+    test: { file: REPLACED_DATA, title: "survives each removal of the stack" },
+  },
+  {
+    name: "a prune of all volumes deletes one that is declared as external",
+    in: "stillNeededNote",
+    find: "isDeclaredExternal === true",
+    replace: "false",
+    test: { file: "test/cli/volume-old-data.test.ts", title: "keeps a volume that its stack has declared as external" },
+  },
+  {
+    name: "an emptied volume pushes out the snapshot of a failed backup",
+    in: "snapshotsSince",
+    find: "({ atMs }) =>",
+    replace: "({ atMs, isIncomplete }) => !isIncomplete &&",
+    test: { file: BACKUPS, title: "does not push out the full snapshot" },
+  },
+  {
+    name: "an emptied volume pushes out the snapshot of an unrecorded backup",
+    in: "snapshotsSince",
+    find: "({ atMs }) =>",
+    replace: "({ atMs, isIncomplete }) => isIncomplete &&",
+    test: { file: BACKUPS, title: "does not push out the full snapshot" },
+  },
+  {
+    name: "a much larger snapshot is protected for one backup only",
+    in: "keptAfterBackup",
+    find: "largerSnapshot === undefined",
+    replace: "foreignSnapshot === undefined",
+    test: {
+      file: "test/coordinator/volumes/volume-backup-controller.test.ts",
+      title: "a much larger snapshot that a backup has found",
+    },
+  },
+  {
+    name: "the snapshots before a failed listing are never checked",
+    in: "reviewRepository",
+    find: "seenSnapshots: seenBefore",
+    replace: "seenSnapshots: [...seenBefore, snapshot]",
+    test: { file: BACKUPS, title: "could not be listed for a while" },
+  },
+  {
+    name: "a new volume pushes out the failed backup of an earlier volume",
+    in: "newestSnapshotToProtect",
+    find: "|| isOfOtherVolume(other)",
+    replace: "",
+    test: { file: BACKUPS, title: "a failed backup of equal size" },
+  },
+  {
+    name: "a restore skips a newer incomplete backup without a warning",
+    in: "warnOfSkippedSnapshot",
+    find: "newest?.isIncomplete !== true",
+    replace: "true",
+    test: { file: COMMANDS, title: "names a newer incomplete backup" },
+  },
+  {
+    name: "a renewal deletes what was written to the second copy by hand",
+    in: "mustKeepReplica",
+    find: "wouldLoseMostData || isChanged",
+    replace: "wouldLoseMostData",
+    test: { file: "test/agent/volumes/volume-store.test.ts", title: "a replica that somebody has changed by hand" },
+  },
+  {
+    name: "the removal of a node deletes kept data without a confirmation",
+    in: "throwIfDataExistsOnlyOnNode",
+    find: ", ...keptVolumes",
+    replace: "",
+    test: { file: "test/cli/volume-prune.test.ts", title: "has left, and needs a confirmation" },
+  },
+  {
+    name: "a prune by name waits for an unmanaged container, and deletes its later writes",
+    in: "deleteVolume",
+    find: '? "conflict" : "in_use"',
+    replace: '? "in_use" : "in_use"',
+    test: {
+      file: "test/coordinator/volumes/volume-deletion-controller.test.ts",
+      title: "own container mounts the old copy",
+    },
+  },
+  {
+    name: "a waiting prune deletes what an unmanaged container writes to an old copy",
+    in: "continuedOldCopies",
+    find: "!mounted.includes(name) &&",
+    replace: "",
+    test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "own container mounts does not count as continued" },
+  },
+  {
+    name: "the removal of a node ends the hold after a restore",
+    in: "awaitRemovedHost",
+    find: "wasRemoved: true,",
+    replace: "",
+    test: { file: "test/coordinator/volumes/removed-hosts.test.ts", title: "waits for a removed host" },
+  },
+  {
+    name: "a waiting prune deletes the last copy of a volume that was emptied and written again",
+    in: "changeSinceRequest",
+    find: "current.olderFiles < data.files / 2",
+    replace: "false",
+    test: { file: "test/coordinator/volumes/volume-deletion-controller.test.ts", title: "emptied and written again" },
+  },
+  {
+    name: "the deletion of a whole volume takes an unmanaged container's later writes",
+    in: "recordMountedByUser",
+    find: "wasMountedByUser: true as const,",
+    replace: "",
+    test: {
+      file: "test/coordinator/volumes/volume-deletion-controller.test.ts",
+      title: "that container has written since",
+    },
+  },
+  {
+    name: "a move deletes the old copy of a volume that it does not name",
+    in: "withOldCopyDeleted",
+    find: "throw oldCopyError(noSpace, oldCopies, name);",
+    replace:
+      "return { ...outcome, changes: oldCopies.flatMap((other) => removeStaleData(other, transfer.to)(state, context).changes) };",
+    test: { file: "test/core/commands/volumes/move-space.test.ts", title: "another of its volumes has one there too" },
+  },
+  {
+    name: "a keep that is added after a loss of data removes the last full backup",
+    in: "VolumeBackupController.#backUp",
+    find: "existingBytes === 0 ? undefined : previous",
+    replace: "existingBytes === 0 || !hasRetention ? undefined : previous",
+    test: {
+      file: "test/coordinator/volumes/volume-backup-controller.test.ts",
+      title: "that is added after a loss of data",
+    },
+  },
+  {
+    name: "a waiting restore replaces the adopted data of a global service",
+    in: "abandonSeparateData",
+    find: "endRestore(state, changeSet, volume)",
+    replace: "state",
+    test: { file: "test/core/commands/volumes/global-volumes.test.ts", title: "ends a restore to that node only" },
+  },
+];
