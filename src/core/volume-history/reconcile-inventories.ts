@@ -16,7 +16,7 @@ import type { Cluster, Node } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import { withStackChanges } from "./stack-changes.ts";
+import { stopOutdatedTasks, withStackChanges } from "./stack-changes.ts";
 import { type Inventories, type Inventory, isMissingOnNode } from "./inventory.ts";
 import {
   markDataFromBeforePreviews,
@@ -73,6 +73,8 @@ export function reconcileInventories(
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
+  if (isAfterRestore)
+    for (const change of stopOutdatedTasks(state, inventories, cluster.restore, nowMs)) changeSet.addChange(change);
   const context = { state, inventories, changeSet, nowMs, newId, unreportedHosts: stillUnreported };
   for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reconcileReplica(context, replica);
   const newlyReportedNodes = nodesWithInventory.filter(

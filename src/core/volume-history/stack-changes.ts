@@ -3,12 +3,15 @@
 
 import { tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { nodesUsingVolume } from "../facts/tied-nodes.ts";
+import { specOf } from "../commands/versions.ts";
+import { stopTasksOnFormerVolumes } from "../commands/volumes/former-volumes.ts";
 import { mountsVolume } from "../commands/volumes/volume-users.ts";
-import type { Cluster, Volume } from "../model/records.ts";
+import type { Change, Cluster, Service, Volume } from "../model/records.ts";
 import type { MissingService, RestoreRecord } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "./inventory.ts";
 
+type LastMounts = { readonly service: Service; readonly lastNames: readonly string[] };
 type UnknownVolume = { readonly name: string; readonly stack: string; readonly usedAtMs: number };
 
 /**
@@ -51,25 +54,53 @@ function findUnknownSecondCopies(state: State, inventories: Inventories): readon
  * version does not mount.
  */
 function findFormerMounts(state: State, inventories: Inventories, restore?: RestoreRecord): readonly MissingService[] {
+  return findLastMounts(state, inventories, restore).flatMap(({ service, lastNames }): readonly MissingService[] => {
+    const { id: serviceId, name, stack } = service;
+    const mounted = [...state.volume.values()].filter((volume) => mountsVolume(state, service, volume));
+    const successor = lastNames.find((last) => !mounted.some((volume) => isSameMount(volume, last)));
+    const heldVolumes = mounted.filter((volume) => isLeftOut(volume, lastNames)).map((volume) => volume.name);
+    if (successor === undefined || heldVolumes.length === 0) return [];
+    const description = `${name} last ran with ${successor}, but its restored version mounts ${heldVolumes.join(", ")}`;
+    return [{ kind: "service", name, ...(stack !== undefined && { stack }), serviceId, description, heldVolumes }];
+  });
+}
+
+/**
+ * Stops the backup's tasks whose volumes are in neither the service's last task nor its current version. Nothing holds
+ * those volumes: the stack was deployed again before their node answered, or the backup is from the middle of an update.
+ */
+export function stopOutdatedTasks(
+  state: State,
+  inventories: Inventories,
+  restore: RestoreRecord | undefined,
+  nowMs: number,
+): readonly Change[] {
+  return findLastMounts(state, inventories, restore).flatMap(({ service, lastNames }) =>
+    stopTasksOnFormerVolumes(state, {
+      serviceId: service.id,
+      template: specOf(state, service).template,
+      hasLeft: (volume) => isLeftOut(volume, lastNames),
+      nowMs,
+    }),
+  );
+}
+
+/** Returns the volumes of each service's last task, unless a running task has shown the service's version. */
+function findLastMounts(state: State, inventories: Inventories, restore?: RestoreRecord): readonly LastMounts[] {
   const starts = [...inventories.values()]
     .flatMap((inventory) => [...(inventory?.values() ?? [])])
     .flatMap(({ history }) => history?.lastStarts?.map((start) => ({ ...start, volume: history.volume })) ?? [])
     .sort((a, b) => b.atMs - a.atMs);
   const startsByService = Map.groupBy(starts, ({ service }) => service);
-  return [...state.service.values()].flatMap((service): readonly MissingService[] => {
-    const { id: serviceId, name, stack } = service;
-    const own = startsByService.get(name);
-    if (own === undefined || restore?.uncheckedServices.includes(name) === false) return [];
-    const lastNames = own.flatMap(({ atMs, volume }) => (atMs === own[0]?.atMs ? volume : []));
-    const mounted = [...state.volume.values()].filter((volume) => mountsVolume(state, service, volume));
-    const successor = lastNames.find((last) => !mounted.some((volume) => isSameMount(volume, last)));
-    const heldVolumes = mounted
-      .filter((volume) => tracksDataHistory(volume) && !lastNames.some((last) => isSameMount(volume, last)))
-      .map((volume) => volume.name);
-    if (successor === undefined || heldVolumes.length === 0) return [];
-    const description = `${name} last ran with ${successor}, but its restored version mounts ${heldVolumes.join(", ")}`;
-    return [{ kind: "service", name, ...(stack !== undefined && { stack }), serviceId, description, heldVolumes }];
+  return [...state.service.values()].flatMap((service) => {
+    const own = startsByService.get(service.name);
+    if (own === undefined || restore?.uncheckedServices.includes(service.name) === false) return [];
+    return { service, lastNames: own.flatMap(({ atMs, volume }) => (atMs === own[0]?.atMs ? volume : [])) };
   });
+}
+
+function isLeftOut(volume: Volume, lastNames: readonly string[]): boolean {
+  return tracksDataHistory(volume) && !lastNames.some((last) => isSameMount(volume, last));
 }
 
 /** The volumes of all replicas, such as `shop_data.1` and `shop_data.2`, come from one mount. */

@@ -6,6 +6,7 @@ import type { Mutant } from "./mutant.ts";
 const BACKUPS = "test/coordinator/volumes/restic-client.test.ts";
 const TRANSFERS = "test/agent/volumes/transfer.test.ts";
 const COMMANDS = "test/cli/volume-backups.test.ts";
+const FORMER_VOLUMES = "test/coordinator/volumes/former-volumes.test.ts";
 const REPLACED_DATA = "test/core/commands/volumes/replaced-data.test.ts";
 
 export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
@@ -238,5 +239,12 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "endRestore(state, changeSet, volume)",
     replace: "state",
     test: { file: "test/core/commands/volumes/global-volumes.test.ts", title: "ends a restore to that node only" },
+  },
+  {
+    name: "a task that waits for a volume which its service has left starts when a deployment ends the hold",
+    in: "stopTasksOnFormerVolumes",
+    find: "formerNames.length === 0",
+    replace: "true",
+    test: { file: FORMER_VOLUMES, title: "the deployment that ends the hold" },
   },
 ];

@@ -22,6 +22,8 @@ import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHa
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
 import { applySpec, checkPorts, serviceEvent, withoutStoppedFlag } from "../services.ts";
 import { deployUnchangedService } from "../retry-rollout.ts";
+import { itemsMissingAfterRestore } from "../restore.ts";
+import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
 import { currentVersion, specOf, versionRecord } from "../versions.ts";
 import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
 
@@ -33,6 +35,7 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
   }
   checkPorts(spec, [...specsOutsideStack(state, spec.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
   const deployed = { ...spec, mode: deployedMode(spec, existing?.mode) };
+  if (existing !== undefined) stopTasksOnHeldVolumes(deploy, existing, spec);
   if (existing === undefined) createService(deploy, deployed);
   else if (!updateServiceIfChanged(deploy, existing, withSidecarMode(deployed, existing, stackServices))) {
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
@@ -40,6 +43,25 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
     if (pullPolicy === "always" && shouldResolveTag(spec) && deploy.context.digests?.pull !== true)
       deploy.warnings.push(`${spec.name} is unchanged, so ${image} is not pulled; to look for a newer one, use --pull`);
   }
+}
+
+/** The deployment ends the hold that a restore of the coordinator has put on the volumes that the service may have left. */
+function stopTasksOnHeldVolumes(
+  { state, context, changeSet }: DeployContext,
+  { id }: Service,
+  spec: ServiceSpec,
+): void {
+  const heldNames = itemsMissingAfterRestore(state).flatMap((item) =>
+    item.kind === "service" && item.serviceId === id ? (item.heldVolumes ?? []) : [],
+  );
+  if (heldNames.length === 0) return;
+  const changes = stopTasksOnFormerVolumes(state, {
+    serviceId: id,
+    template: spec.template,
+    hasLeft: ({ name }) => heldNames.includes(name),
+    nowMs: context.nowMs,
+  });
+  for (const change of changes) changeSet.addChange(change);
 }
 
 /**

@@ -1,0 +1,75 @@
+// A service changes to another volume after a backup of the coordinator, and its node misses the restore. The backup's
+// task must not start on the former volume, in whichever order the node answers and the stack is deployed again.
+
+import { expect, test } from "vitest";
+import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { applyChanges, copyState } from "../../../src/core/model/world.ts";
+import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { HistoryCluster } from "./history-cluster.ts";
+
+const deploymentWith = (volume: string) =>
+  deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume })]));
+
+/** Restores a backup with the task on `data`. The service's last task had the volume `last`. */
+async function restored(last: string, isNodeReady: boolean): Promise<HistoryCluster> {
+  const cluster = new HistoryCluster();
+  await cluster.write("a");
+  const backup = copyState(cluster.shop.world.state);
+  const disk = cluster.disk("n1");
+  if (!disk.entries.has(last)) disk.put(last, ["b"]);
+  const volume = { name: last, driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
+  await disk.store.admitTask([volume], "shop_db");
+  await cluster.wait();
+  cluster.setReady("n1", isNodeReady);
+  await cluster.restore(backup);
+  return cluster;
+}
+
+/** Applies the node's answer without running the planner, because assignments may reach the node before it runs. */
+async function answer(cluster: HistoryCluster): Promise<void> {
+  const { state } = cluster.shop.world;
+  const inventories = new Map();
+  for (const id of state.node.keys())
+    inventories.set(id, new Map((await cluster.disk(id).store.list()).map((volume) => [volume.name, volume])));
+  applyChanges(state, reconcileInventories(state, inventories, commandContext(cluster.clock.nowMs())).changes);
+}
+
+/** Returns the volumes with which the node may start a task now. */
+function startableVolumes(cluster: HistoryCluster): readonly string[] {
+  const { state } = cluster.shop.world;
+  return [...state.task.values()]
+    .filter(({ desired, nodeId }) => desired === "running" && nodeId !== undefined)
+    .flatMap((task) => taskAssignment(state, task).volumes)
+    .flatMap(({ name, isOnHold }) => (isOnHold === true ? [] : name));
+}
+
+test("the deployment that ends the hold does not let the waiting task start on the former volume", async () => {
+  const cluster = await restored("other", true);
+  expect(cluster.view().hold?.reason).toContain("shop_db last ran with other");
+  cluster.shop.run(deploymentWith("other"));
+  expect([cluster.view().hold, startableVolumes(cluster)]).toEqual([undefined, []]);
+  await cluster.wait();
+  expect(startableVolumes(cluster)).toEqual(["other"]);
+});
+
+test("a deployment that keeps the held volume keeps the waiting task", async () => {
+  const cluster = await restored("other", true);
+  cluster.shop.run(deploymentWith("data"));
+  expect(startableVolumes(cluster)).toEqual(["data"]);
+});
+
+test.each([
+  ["other", []],
+  ["data", ["data"]],
+])(
+  "after a deployment with another volume, a late node may start the old task only if it had that one last (%s)",
+  async (last, startable) => {
+    const cluster = await restored(last, false);
+    await cluster.run(deploymentWith("other"));
+    await answer(cluster);
+    expect(startableVolumes(cluster)).toEqual(startable);
+  },
+);
