@@ -162,6 +162,24 @@ test("`davit status` and `volume promote` say beforehand that an intact volume g
   expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)).toContain("intact volumes");
 });
 
+test("`volume promote` names the volumes that it has promoted, and not one that somebody promotes at the same time", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const [volume = expect.fail("no volume")] = state.volume.values();
+  const [logsId, blogId] = [asId<"volume">("shop_logs"), asId<"volume">("blog_data")];
+  for (const other of [logsId, blogId]) {
+    state.volume.set(other, { ...volume, id: other, name: other });
+    state.volumePin.set(other, { id: other, nodeIds: [N1], createdOnNodeIds: [N1] });
+  }
+  state.volumeReplica.set(id, { id, volumeIds: [id, logsId], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeReplica.set(blogId, { id: blogId, volumeIds: [blogId], nodeId: N2, snapshotAtMs: nowMs - 1_000 });
+  backend.model.lose(N1);
+  backend.onChange(() => state.volumePin.set(blogId, { id: blogId, nodeIds: [N2] }));
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
+  expect(cli.stdout).toBe("shop_data is used on n2 from now on\nshop_logs is used on n2 from now on\n");
+});
+
 test("the advice for an old copy is an import if its node lacks another volume of the service", async () => {
   const { client, id } = await serveShop();
   const volume = { ...(await client("GET /v1/volumes/{ref}", { ref: id })), oldCopyWrites: [{ node: "n2" }] };

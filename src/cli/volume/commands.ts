@@ -474,12 +474,16 @@ export async function waitForDeletions(
 }
 
 /** Volumes that are copied together have second copies of the same moment, and are promoted together. */
-async function warnOfVolumesCopiedTogether(context: CliContext, volume: VolumeView): Promise<void> {
+async function volumesCopiedWith(context: CliContext, id: string): Promise<readonly VolumeView[]> {
   const client = await context.client();
   const keyOf = ({ nodes, copy }: VolumeView): string => JSON.stringify([nodes, copy?.node, copy?.at]);
-  const others = (await client("GET /v1/volumes")).filter(
-    (other) => other.id !== volume.id && other.isMissing !== true && keyOf(other) === keyOf(volume),
-  );
+  const volumes = await client("GET /v1/volumes");
+  const key = volumes.filter((volume) => volume.id === id).map(keyOf)[0];
+  return volumes.filter((other) => other.id !== id && keyOf(other) === key);
+}
+
+async function warnOfVolumesCopiedTogether(context: CliContext, { id }: VolumeView): Promise<void> {
+  const others = (await volumesCopiedWith(context, id)).filter(({ isMissing }) => isMissing !== true);
   for (const { name, nodes } of others)
     printInfo(
       context,
@@ -535,13 +539,11 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       if (!yes && !this.canPrompt) printInfo(this, "there is no terminal, so davit promotes the copy without asking");
       else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");
     }
-    const otherReplicatedVolumes = (await client("GET /v1/volumes")).filter(
-      (other) => other.copy !== undefined && other.id !== id,
-    );
+    const copiedTogether = await volumesCopiedWith(this, id);
     const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
     // If a service mounts several volumes, they are all promoted together.
     const promotedTogether = (await client("GET /v1/volumes")).filter((other) =>
-      otherReplicatedVolumes.some((earlier) => earlier.id === other.id && earlier.nodes.join() !== other.nodes.join()),
+      copiedTogether.some((earlier) => earlier.id === other.id && earlier.nodes.join() !== other.nodes.join()),
     );
     for (const volume of [promoted, ...promotedTogether])
       printResult(this, `${volume.name} is used on ${volume.nodes.join()} from now on`);
