@@ -21,6 +21,7 @@ import { imageHandlers } from "./images.ts";
 import { ingressHandlers } from "./ingress.ts";
 import { jobHandlers } from "./jobs.ts";
 import { IdempotencyCache } from "./idempotency-cache.ts";
+import { LargeBodies } from "./large-bodies.ts";
 import { NodeStreamLimits, RequestLimits } from "./limits.ts";
 import { NodeQueries } from "./node-queries.ts";
 import { nodeHandlers } from "./nodes.ts";
@@ -73,6 +74,7 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
     nodeQueries: new NodeQueries(streams),
     nodeStreamLimits: new NodeStreamLimits(),
     bodyReader: new RequestBodyReader(options.clock),
+    largeBodies: new LargeBodies(options.clock, () => backend.nowMs()),
     idempotencyCache: new IdempotencyCache(() => backend.nowMs()),
   };
   const cache = new ViewCache(() => backend.nowMs());

@@ -104,7 +104,7 @@ async function respondWithJson(
  * Idempotency-Key runs only once.
  */
 async function readBodyAndHandle(
-  { bodyReader, idempotencyCache, streams }: ApiDependencies,
+  { bodyReader, largeBodies, idempotencyCache, streams }: ApiDependencies,
   c: ApiContext,
   next: Next,
 ): Promise<Response | void> {
@@ -118,12 +118,14 @@ async function readBodyAndHandle(
     throw error;
   }
   try {
-    // Reading the body can take long, and the token may have expired or been revoked meanwhile.
-    const authError = streams.tokenErrorOf(actor);
-    if (authError !== undefined) throw authError;
-    const { url, method, headers } = c.req.raw;
-    if (body.bytes.length > 0) c.req.raw = new Request(url, { method, headers, body: body.bytes });
-    return await idempotencyCache.handle(c, body.bytes, next);
+    return await largeBodies.handle(actor, body.bytes, async () => {
+      // The body and its turn can take long, and the token may have expired or been revoked meanwhile.
+      const authError = streams.tokenErrorOf(actor);
+      if (authError !== undefined) throw authError;
+      const { url, method, headers } = c.req.raw;
+      if (body.bytes.length > 0) c.req.raw = new Request(url, { method, headers, body: body.bytes });
+      return await idempotencyCache.handle(c, body.bytes, next);
+    });
   } finally {
     body.release();
   }

@@ -7,6 +7,7 @@ import type { Log } from "../ports/log.ts";
 import type { Signer, Verifier } from "../ports/signer.ts";
 import type { Backend } from "./backend.ts";
 import type { IdempotencyCache } from "./idempotency-cache.ts";
+import type { LargeBodies } from "./large-bodies.ts";
 import type { NodeStreamLimits } from "./limits.ts";
 import type { NodeQueries } from "./node-queries.ts";
 import type { OpenStreams } from "./open-streams.ts";
@@ -39,6 +40,7 @@ export type ApiDependencies = {
   readonly nodeQueries: NodeQueries;
   readonly nodeStreamLimits: NodeStreamLimits;
   readonly bodyReader: RequestBodyReader;
+  readonly largeBodies: LargeBodies;
   readonly idempotencyCache: IdempotencyCache;
 } & Pick<ViewDependencies, "confinedGrantViews">;
 

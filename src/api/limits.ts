@@ -62,7 +62,7 @@ export class PerCallerLimit {
 }
 
 /** The confined tokens of one stack or pattern count as one caller, or two of them could lock out all other stacks. */
-function callerOf({ id, name, scopes }: Actor): { readonly id: string; readonly name: string } {
+export function callerOf({ id, name, scopes }: Actor): { readonly id: string; readonly name: string } {
   const pattern = confinementOfScopes(scopes);
   return pattern === undefined ? { id, name: `'${name}'` } : { id: `stack ${pattern}`, name: `the stack ${pattern}` };
 }

@@ -36,7 +36,8 @@ const dashboardOpen = buildCommand<DashboardFlags, [], CliContext>({
     ]);
     const server = serveDashboard({
       client,
-      loadNextRunTime: this.loadNextRunTime,
+      loadUpload: async (upload) =>
+        (await import("../dashboard/load-upload.ts")).loadUpload(upload, await this.loadNextRunTime()),
       assets: await loadAssets(),
       port,
       onLogin: () => {

@@ -4,6 +4,24 @@
 import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
 import { DavitError, type ErrorDetail } from "../core/model/errors.ts";
 
+const SECTIONS = ["services", "volumes", "networks", "secrets"];
+
+/** Returns only the nodes that `withSourceLocations` reads. The whole tree can take seconds to copy to another thread. */
+export function outlineOf(mergedCompose: MapNode): MapNode {
+  return keepKeys(mergedCompose, SECTIONS, (section) =>
+    keepKeys(section, [...section.entries.keys()], (entry) => keepKeys(entry, ["name"], (name) => name)),
+  );
+}
+
+function keepKeys(map: MapNode, keys: readonly string[], shorten: (child: MapNode) => MapNode): MapNode {
+  const entries = keys.flatMap((key) => {
+    const entry = map.entries.get(key);
+    if (entry === undefined) return [];
+    return [[key, entry.node.kind === "map" ? { ...entry, node: shorten(entry.node) } : entry] as const];
+  });
+  return { ...map, entries: new Map(entries) };
+}
+
 /**
  * Adds file locations to the details of a deploy error. Returns the error unchanged if no detail refers to an entry in
  * the Compose files.
@@ -47,7 +65,7 @@ function coordinatorNamesOf(section: string, key: string, node: ComposeNode, sta
 function withLocation(detail: ErrorDetail, stack: string, mergedCompose: MapNode): ErrorDetail {
   const { where } = detail;
   if (where === undefined || detail.at !== undefined) return detail;
-  for (const section of ["services", "volumes", "networks", "secrets"]) {
+  for (const section of SECTIONS) {
     const map = get(mergedCompose, section);
     if (map?.kind !== "map") continue;
     for (const [key, { keyAt, node }] of map.entries)

@@ -4,10 +4,9 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { createClient } from "../client/client.ts";
-import type { NextRunTime } from "../core/model/job.ts";
 import type { Upstream } from "./tab.ts";
 
-export function socketUpstream(socketPath: string, token: string, nextRunTime: NextRunTime): Upstream {
+export function socketUpstream(socketPath: string, token: string, loadUpload: Upstream["loadUpload"]): Upstream {
   const dial = async (): Promise<Socket> => {
     const socket = connect(socketPath);
     await once(socket, "connect");
@@ -15,6 +14,6 @@ export function socketUpstream(socketPath: string, token: string, nextRunTime: N
   };
   return {
     client: createClient({ kind: "dial", dial, displayAddress: socketPath, token }, { userAgent: "davit dashboard" }),
-    loadNextRunTime: () => Promise.resolve(nextRunTime),
+    loadUpload,
   };
 }

@@ -3,10 +3,17 @@
 
 import type { ExecStream } from "../client/exec.ts";
 import type { DavitClient } from "../client/types.ts";
+import type { LoadResult } from "../compose/load.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { NextRunTime } from "../core/model/job.ts";
 import { Outbox } from "./outbox.ts";
-import { REQUEST_ROUTES, type Call, STREAM_ROUTES, type PageMessage, type ServerMessage } from "./protocol.ts";
+import {
+  REQUEST_ROUTES,
+  type Call,
+  type ComposeUpload,
+  STREAM_ROUTES,
+  type PageMessage,
+  type ServerMessage,
+} from "./protocol.ts";
 
 /** The maximum number of open calls per tab. A page normally has about five. */
 const MAX_OPEN_CALLS = 64;
@@ -14,8 +21,8 @@ const SHELL_ARGV = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/d
 
 export type Upstream = {
   readonly client: DavitClient;
-  /** Returns the function that calculates the next run time of a schedule, for Compose files with jobs. */
-  readonly loadNextRunTime: () => Promise<NextRunTime>;
+  /** Runs `loadUpload` of load-upload.ts. `caller` is the stack of the user's token, or else the token's name. */
+  readonly loadUpload: (upload: ComposeUpload, caller: string) => Promise<LoadResult>;
 };
 
 type OpenCall = { readonly outbox: Outbox; readonly cancel: AbortController; shell?: Promise<ExecStream> };

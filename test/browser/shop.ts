@@ -5,11 +5,11 @@ import { Duplex } from "node:stream";
 import type { Browser, Locator } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
 import { deployUpload } from "../../src/dashboard/deploy.ts";
+import { createUploadLoader } from "../../src/dashboard/upload-loader.ts";
 import type { Role } from "../../src/core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
 import { ownCertificate } from "../api/populate-cluster.ts";
 import { serve, type Serving } from "../api/serving.ts";
-import { Harness } from "../cli/harness.ts";
 import { runDashboard, type RunningDashboard } from "../dashboard/serving.ts";
 import { expectText, startChromium, visit, type Visit } from "./chromium.ts";
 
@@ -66,7 +66,7 @@ async function populateShop({ backend, client }: Serving): Promise<void> {
   model.missing.add("mailer:1.O");
   await client("PUT /v1/certificates/{name}", { name: "mine", body: ownCertificate() });
   await deployUpload(
-    { client, loadNextRunTime: new Harness({ client }).context().loadNextRunTime },
+    { client, loadUpload: createUploadLoader() },
     {
       name: "shop",
       compose: COMPOSE,

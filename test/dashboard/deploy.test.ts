@@ -7,8 +7,9 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { deployUpload } from "../../src/dashboard/deploy.ts";
 import type { ComposeUpload } from "../../src/dashboard/protocol.ts";
+import { createUploadLoader } from "../../src/dashboard/upload-loader.ts";
+import { setUp } from "../api/confined/set-up.ts";
 import { refusal, serve } from "../api/serving.ts";
-import { Harness } from "../cli/harness.ts";
 
 const NEW = { confirmed: { index: undefined } };
 
@@ -16,10 +17,9 @@ async function machine() {
   const { client } = await serve();
   const cwd = mkdtempSync(join(tmpdir(), "davit-upload-"));
   writeFileSync(join(cwd, ".env"), "IN_FILE=private\n");
-  const context = new Harness({ client, cwd, env: { IN_SHELL: "private", HOME: cwd } }).context();
   const send = (web: object, top: object = {}, rest: Partial<ComposeUpload> = {}) =>
     deployUpload(
-      { client, loadNextRunTime: context.loadNextRunTime },
+      { client, loadUpload: createUploadLoader() },
       {
         name: "shop",
         variables: "",
@@ -89,4 +89,23 @@ test("the plan warns if an uploaded Compose file is meant for one cluster only",
   const { send } = await machine();
   const { warnings } = await send({}, { "x-davit": { context: "production" } });
   expect(warnings).toContainEqual(expect.stringContaining("only for the cluster 'production'"));
+});
+
+test("the coordinator's refusal of an uploaded file names the line of a service, and of a volume with its own name", async () => {
+  const { ci } = await setUp();
+  const compose =
+    "services:\n  web:\n    image: web:v1\n    privileged: true\n    volumes: [data:/d]\nvolumes:\n  data:\n    name: foreign\n";
+  const upload = { name: "ci", variables: "", files: [], compose };
+  const { details } = await refusal(deployUpload({ client: ci, loadUpload: createUploadLoader() }, upload));
+  expect(new Set(details.map(({ at, where }) => `${at?.line} ${where}`))).toEqual(
+    new Set(["2 services.web", "7 volumes.data"]),
+  );
+});
+
+test("one caller's uploads do not keep another caller's waiting", async () => {
+  const load = createUploadLoader();
+  const upload = { name: "shop", variables: "", files: [], compose: "services: { web: { image: web } }" };
+  const order: string[] = [];
+  await Promise.all(["a", "a", "b"].map((caller) => load(upload, caller).then(() => order.push(caller))));
+  expect(order).toEqual(["a", "b", "a"]);
 });

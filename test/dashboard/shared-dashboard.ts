@@ -8,7 +8,6 @@ import { createServer as createTlsServer } from "node:tls";
 import { onTestFinished } from "vitest";
 import { startDashboardServer } from "../../src/coordinator/dashboard/server.ts";
 import { Tunnel } from "../../src/core/protocol/tunnel.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { pemFor } from "../agent/ingress/controller-fixture.ts";
 import type { Serving } from "../api/serving.ts";
@@ -40,7 +39,7 @@ export async function shareDashboard(serving: Serving, protocol: "http" | "https
   await serving.client("PUT /v1/dashboard", { body: { host: DASHBOARD_HOST } });
   const clock = new FakeClock();
   const dataDir = dirname(serving.socketPath);
-  const input = { ...serving, dataDir, clock, hasher: createHasher(), nextRunTime: createNextRunCalculator() };
+  const input = { ...serving, dataDir, clock, hasher: createHasher() };
   let server = await startDashboardServer(input);
   const [agentEnd, coordinatorEnd] = await socketPair();
   const [agentTunnel, coordinatorTunnel] = [new Tunnel(agentEnd), new Tunnel(coordinatorEnd, () => server.connect())];

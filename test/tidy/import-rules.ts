@@ -45,11 +45,17 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   coordinator: [...BELOW_ADAPTERS, "store", "ssh", "auth", "certificates", "api", "images", "disk", "dashboard"],
   "workers/agent": [...BELOW_ADAPTERS, "auth", "images", "disk"],
   "workers/store": [...BELOW_ADAPTERS, "store", "migrations"],
+  "workers/compose": [...BELOW_ADAPTERS, "compose", "dashboard"],
   main: ["coordinator", "cli", "workers/agent"],
 };
 
 /** The only files that may construct adapters. ADAPTERS matches the adapters' paths. */
-const ROOTS = new Set(["src/coordinator/main.ts", "src/cli/main.ts", "workers/agent/main.ts"]);
+const ROOTS = new Set([
+  "src/coordinator/main.ts",
+  "src/cli/main.ts",
+  "workers/agent/main.ts",
+  "workers/compose/main.ts",
+]);
 const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
 /**
  * The parts of auth that the agent may import. It verifies tokens and encrypts its own files, but never signs as the

@@ -6,11 +6,11 @@ import { connect, isIP } from "node:net";
 import { join } from "node:path";
 import { type ApiServer, listenOnSocket } from "../../api/serve.ts";
 import { dashboardOf } from "../../core/model/dashboard.ts";
-import type { NextRunTime } from "../../core/model/job.ts";
 import type { TunnelSocket } from "../../core/protocol/tunnel.ts";
 import { loadAssets } from "../../dashboard/assets.ts";
 import { DashboardHandler, type AccessPolicy } from "../../dashboard/handler.ts";
 import { socketUpstream } from "../../dashboard/socket-upstream.ts";
+import { createUploadLoader } from "../../dashboard/upload-loader.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { DashboardSessions, type DashboardSessionsInput } from "./sessions.ts";
 
@@ -25,7 +25,6 @@ export type DashboardServerInput = DashboardSessionsInput & {
   readonly dataDir: string;
   readonly api: Pick<ApiServer, "listenWithTokenAuth">;
   readonly clock: Pick<Clock, "after">;
-  readonly nextRunTime: NextRunTime;
 };
 
 export type DashboardServer = { readonly connect: () => TunnelSocket; readonly stop: () => Promise<void> };
@@ -52,6 +51,7 @@ export async function startDashboardServer(input: DashboardServerInput): Promise
 
 function createAccessPolicy(input: DashboardServerInput, apiSocketPath: string): AccessPolicy {
   const sessions = new DashboardSessions(input);
+  const loadUpload = createUploadLoader();
   return {
     originOf: (hostHeader) => {
       const host = dashboardOf(input.backend.world().state)?.host;
@@ -65,7 +65,7 @@ function createAccessPolicy(input: DashboardServerInput, apiSocketPath: string):
     isActive: (session) => sessions.tokenOf(session) !== undefined,
     upstreamOf: async (session) => {
       const token = sessions.tokenOf(session);
-      return token && socketUpstream(apiSocketPath, await sessions.sign(token), input.nextRunTime);
+      return token && socketUpstream(apiSocketPath, await sessions.sign(token), loadUpload);
     },
   };
 }
