@@ -75,8 +75,10 @@ export async function withHooks<Result>(
     }
   };
   const [afterOutcome] = await Promise.allSettled([runAfter()]);
-  if (outcome.status === "rejected" && afterOutcome.status === "rejected")
-    throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(afterOutcome.reason)}`);
+  // `after` often fails only because `before` has.
+  const firstFailure = outcome.status === "rejected" ? reasonOf(outcome.reason) : outcome.value.beforeFailure;
+  if (firstFailure !== undefined && afterOutcome.status === "rejected")
+    throw new DavitError("unavailable", `${firstFailure}; ${reasonOf(afterOutcome.reason)}`);
   if (outcome.status === "rejected") throw outcome.reason;
   if (afterOutcome.status === "rejected") throw afterOutcome.reason;
   return { ...outcome.value, warnings: container.warnings, notes: container.notes };
