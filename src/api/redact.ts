@@ -69,6 +69,7 @@ function redactMount(mount: Mount, keyed: KeyedHash): Mount {
 
 function redactProbe(probe: Probe): Probe {
   if (probe.kind === "command") return { ...probe, argv: redactArguments(probe.argv) };
+  if (probe.kind === "http") return { ...probe, path: probe.path.replace(/\?.*/s, `?${REDACTED}`) };
   return probe.kind === "shell" ? { ...probe, command: REDACTED } : probe;
 }
 

@@ -32,11 +32,11 @@ test("an HTTP health check calls the task's address and port, whatever its path 
 });
 
 /** Checks a server that answers with `respond`, and returns the result. */
-function probeOf(respond: (request: Request) => Response) {
+function probeOf(respond: (request: Request) => Response, path = "/") {
   const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: respond });
   onTestFinished(() => server.stop(true));
   const times = { intervalMs: 1_000, timeoutMs: 600_000, startPeriodMs: 0, startIntervalMs: 1_000 };
-  const health = { probe: { kind: "http" as const, port: server.port ?? 0, path: "/" }, retries: 1, ...times };
+  const health = { probe: { kind: "http" as const, port: server.port ?? 0, path }, retries: 1, ...times };
   const runner = createProbeRunner(new FakeEngine(new FakeClock(), []), new FakeClock());
   return runner.probe({ containerId: "c1", taskId: taskId(1), address: "127.0.0.1", health });
 }
@@ -61,4 +61,9 @@ test("an HTTP health check asks for an uncompressed response, and does not unpac
   expect(encodings).toEqual(["identity"]);
   expect(output).toContain("500 Internal Server Error");
   expect(output).not.toContain("xxxx");
+});
+
+test("the failure of an HTTP health check names its path without the query, which may have a key", async () => {
+  const { output } = await probeOf(() => new Response("", { status: 404 }), "/ready?key=secret");
+  expect(output).toMatch(/^GET :\d+\/ready\?…: 404/);
 });

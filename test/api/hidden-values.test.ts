@@ -87,3 +87,12 @@ test("events, the audit log and the history of a service say that a command chan
     expect(JSON.stringify(record)).not.toContain("planted");
   }
 });
+
+test("viewers see the path of an HTTP health check, but not its query", async () => {
+  const { client, clientOf } = await serve();
+  const page = serviceOf("shop", "page");
+  const health = { ...page.template.health, probe: { kind: "http", port: 80, path: `/ok?key=${PLANTED}` } as const };
+  await deploy(client, stackOf("shop", [{ ...page, template: { ...page.template, health } }]));
+  const shown = await (await clientOf("viewer"))("GET /v1/services/{ref}", { ref: "shop_page" });
+  expect(shown.spec.template.health.probe).toMatchObject({ path: "/ok?********" });
+});

@@ -7,6 +7,7 @@ import { withFailureHistory } from "../../core/facts/crash-loops.ts";
 import { serviceNameOf, displayStateOf, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
+import { withoutQuotedArguments } from "../../core/model/program-name.ts";
 import { CONDITION_NAMES, CONDITION_TEXTS, describeCondition } from "../../core/model/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "../../core/model/records.ts";
 import { applyChanges, copyState, type State } from "../../core/model/world.ts";
@@ -56,7 +57,7 @@ export class ReportBatcher {
   addTaskStatuses(nodeId: NodeId, statuses: readonly TaskStatus[], removedTasks: readonly string[]): void {
     for (const status of statuses) {
       const pending = this.#tasks.get(status.id);
-      const newer = mergeStatus(pending?.nodeId === nodeId ? pending.status : undefined, truncateTexts(status));
+      const newer = mergeStatus(pending?.nodeId === nodeId ? pending.status : undefined, shortenTexts(status));
       if (newer !== undefined) this.#tasks.set(status.id, { nodeId, status: newer });
     }
     for (const id of removedTasks) this.#removedTasks.set(id as TaskId, nodeId);
@@ -237,13 +238,13 @@ export function nodeEvent(state: State, id: NodeId, type: string, text: string):
   return { type, subject: { kind: "node", id, name }, message: `${name} ${text}` };
 }
 
-function truncateTexts(status: TaskStatus): TaskStatus {
+function shortenTexts(status: TaskStatus): TaskStatus {
   const truncate = (text: string): string =>
     text.length > MAX_TEXT_CHARS ? `${text.slice(0, MAX_TEXT_CHARS)}…` : text;
   return {
     ...status,
-    reason: truncate(status.reason),
+    reason: withoutQuotedArguments(truncate(status.reason)),
     ...(status.lastOutput === undefined ? {} : { lastOutput: truncate(status.lastOutput) }),
-    ...(status.probeAnswer === undefined ? {} : { probeAnswer: truncate(status.probeAnswer) }),
+    ...(status.probeAnswer === undefined ? {} : { probeAnswer: withoutQuotedArguments(truncate(status.probeAnswer)) }),
   };
 }

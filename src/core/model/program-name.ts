@@ -13,3 +13,14 @@ export function describeCommand(argv: readonly string[]): string {
   if (program === undefined) return "a command";
   return argv.length === 1 && argv[0] === program ? program : `${program} …`;
 }
+
+/**
+ * Shortens the command in an error of a container runtime, such as `exec: "psql -p secret": executable file not found`.
+ * The runtime quotes only the first word, but after a mistake in the Compose file that word has the arguments too.
+ */
+export function withoutQuotedArguments(text: string): string {
+  const [, word = ""] = /exec: "((?:[^"\\]|\\.)*)"/.exec(text) ?? [];
+  if (!/\S\s+\S|=/.test(word)) return text;
+  const shortened = text.replaceAll(word, describeCommand([word]));
+  return `${shortened} (its first word is no program's name: write each argument as an item of its own, and variables under environment)`;
+}

@@ -105,3 +105,22 @@ test("a crash's reason appears in exactly one event, and stays in the task's fai
   expect(events.map(({ message }) => message.includes(reason))).toEqual([true, false, false, false]);
   expect(queue.state.taskStatus.get(id)?.failureHistory).toMatchObject({ reason });
 });
+
+test.each([
+  [
+    'exec: "psql -p secret": executable file not found in $PATH',
+    'exec: "psql …": executable file not found in $PATH (its',
+  ],
+  ['exec: "PW=secret": executable file not found', 'exec: "a command": executable file not found (its'],
+  ['exec: "/bin/x secret": stat /bin/x secret: no such file', 'exec: "/bin/x …": stat /bin/x …: no such file (its'],
+  ['exec: "psql": executable file not found', 'exec: "psql": executable file not found'],
+])("a status is stored without the arguments that the container runtime has quoted (%s)", async (reason, start) => {
+  const [task, node, state] = [asId<"task">("t1"), asId<"node">("n1"), emptyState()];
+  state.task.set(task, { id: task, nodeId: node, serviceId: asId<"service">("s1"), slot: 1 } as never);
+  const { observations, clock, queue } = createObservations(state);
+  observations.addTaskStatuses(node, [{ ...status(task, 1), reason, probeAnswer: reason }], []);
+  await clock.advance(BATCH_MS);
+  const stored = queue.state.taskStatus.get(task);
+  expect(stored?.reason.slice(0, start.length + 1).trimEnd()).toBe(start);
+  expect(JSON.stringify(stored)).not.toContain("secret");
+});

@@ -42,7 +42,7 @@ type Runner<Probe> = {
 
 const RUNNERS = {
   http: {
-    describe: ({ port, path }) => `GET :${port}${path}`,
+    describe: ({ port, path }) => `GET :${port}${path.replace(/\?.*/s, "?…")}`,
     run: ({ target }, { port, path }) => probeHttp(target, port, path),
   },
   tcp: {
