@@ -234,7 +234,9 @@ function serviceOutcome(
     const { template } = summary.version.spec;
     const nodes = nodesForTemplates(world.state, [template]);
     const mayFitSoon =
-      isAnyNodeUnresponsive(world, nodes) || (template.onLeaseLost === "stop" && isAnyWatchdogUntested(world, nodes));
+      activeTasks.some(({ waitsFor }) => waitsFor === "transfer") ||
+      isAnyNodeUnresponsive(world, nodes) ||
+      (template.onLeaseLost === "stop" && isAnyWatchdogUntested(world, nodes));
     const done = !hasStartingTask(world, summary) && !mayFitSoon;
     return { state: "unplaceable", done, ok: false, message: placementFailure };
   }

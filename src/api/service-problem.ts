@@ -67,7 +67,7 @@ const RULES: readonly Rule[] = [
   },
   {
     applies: ({ nodeId, waitReason, waitsFor }) =>
-      nodeId === undefined && waitReason !== undefined && waitsFor === undefined,
+      nodeId === undefined && waitReason !== undefined && !waitsForOtherTask(waitsFor),
     cause: "placement",
     hint: PLACEMENT_HINT,
   },
@@ -326,6 +326,10 @@ function missingLabel({ state }: World, template: TaskTemplate | undefined): Nod
     .find((label) => label !== undefined);
 }
 
+function waitsForOtherTask(waitsFor: Task["waitsFor"]): boolean {
+  return waitsFor === "task" || waitsFor === "service";
+}
+
 /**
  * Whether a task may indicate a problem. A task on a lost node counts only until its slot has a replacement; after
  * that, the replacement counts.
@@ -333,7 +337,7 @@ function missingLabel({ state }: World, template: TaskTemplate | undefined): Nod
 function hasProblem(world: World, task: Task, liveTasks: readonly Task[]): boolean {
   if (isOnLostNode(world, task))
     return !liveTasks.some(
-      (other) => other.slot === task.slot && other.waitsFor === undefined && !isOnLostNode(world, other),
+      (other) => other.slot === task.slot && !waitsForOtherTask(other.waitsFor) && !isOnLostNode(world, other),
     );
   return isHealthy(world, task) ? isNotListening(world.state.taskStatus.get(task.id)) : !isCompleted(world.state, task);
 }

@@ -1,8 +1,10 @@
 // Tests moves to a node that has an old copy or is lost.
 
 import { expect, test } from "vitest";
+import { progressView } from "../../src/api/progress.ts";
 import { nextTransferAction } from "../../src/core/commands/volumes/transfer-stages.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
+import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -108,4 +110,46 @@ test("`davit status` says how to cancel a move that waits for a lost node", asyn
   const cli = new Harness({ client });
   await cli.run("status");
   expect(cli.stdout).toMatch(/n2 does not answer.*davit volume move shop_data n1/s);
+});
+
+test.each([
+  ["move shop_data n2 --detach", true],
+  ["use shop_data --node n2 --detach", true],
+  ["move shop_data n1", false],
+])("`volume %s` names the writable host folders that stay behind, if the node changes", async (command, isNamed) => {
+  const { backend, client } = await serveShop();
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const bind = { kind: "bind", source: "/srv/files", target: "/files", readOnly: false, createSource: true } as const;
+  const container = { ...store.template.container, mounts: [...store.template.container.mounts, bind] };
+  await deploy(client, stackOf("shop", [{ ...store, template: { ...store.template, container } }]));
+  backend.run(10_000);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", ...command.split(" ")), cli.stderr).toBe(0);
+  expect(cli.stderr.includes("folders of n1, which davit does not move: shop_store (/srv/files)")).toBe(isNamed);
+});
+
+test("a move that is refused because of an import does not advise to cancel a move", async () => {
+  const { backend, client, id } = await serveShop();
+  const transfer = { id: asId<"volumeTransfer">("import"), volumeIds: [id], to: N1, startedAtMs: 0 };
+  backend.model.state.volumeTransfer.set(transfer.id, transfer);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "move", "shop_data", "n2")).not.toBe(0);
+  expect(cli.stderr).toMatch(/a transfer of its data is in progress\s+hint: see davit volume ls\s*$/);
+});
+
+test("a deployment goes on waiting while the last step of a move holds its volume, and until the next plan", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const move = { id: asId<"volumeTransfer">("move"), volumeIds: [id], from: N1, to: N2, startedAtMs: 0 };
+  state.volumeTransfer.set(move.id, { ...move, isLocked: true });
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  await deploy(client, stackOf("shop", [store, serviceOf("shop", "reader", { replicas: 1, volume: "shop_data" })]));
+  backend.run(5_000);
+  const reader = await client("GET /v1/services/{ref}", { ref: "shop_reader" });
+  const progress = () => progressView(backend.world(), reader.id, false);
+  expect(progress()).toMatchObject({ done: false, message: "shop_reader.1: volume shop_data moves to n2" });
+  state.volumeTransfer.clear();
+  expect(progress().done).toBe(false);
+  backend.run(20_000);
+  expect(progress()).toMatchObject({ done: true, ok: true });
 });

@@ -4,9 +4,9 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { writableHostFolders } from "../../core/commands/checks/check-host-folders.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { warnOfUnmountedVolumes } from "../stack/unmounted-volumes.ts";
+import { warnOfHostFolders } from "../volume/host-folders.ts";
 
 type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
@@ -76,12 +76,11 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
     );
   const services = await findMovingServices(context, node);
   if (node.presence === "ready") await warnOfUnmountedVolumes(context, services);
-  const folders = await findHostFolders(context, services);
-  if (folders.length > 0)
-    printInfo(
-      context,
-      `these services write to folders of ${name}, which davit does not move: ${folders.join("; ")}. On another node they start without that data, unless the folder is a share that is mounted there too`,
-    );
+  await warnOfHostFolders(
+    context,
+    services.map(({ id }) => id),
+    name,
+  );
 }
 
 /** Returns the services that run on the node. Leaves out global services, because they do not move to another node. */
@@ -91,16 +90,6 @@ async function findMovingServices(context: CliContext, { id }: NodeView): Promis
   return (await client("GET /v1/services")).filter(
     ({ name, mode }) => mode.kind !== "global" && tasks.some(({ service }) => service === name),
   );
-}
-
-/** Returns those of the services that have writable bind mounts, such as "shop_db (/srv/db)". */
-async function findHostFolders(context: CliContext, services: readonly ServiceView[]): Promise<readonly string[]> {
-  const client = await context.client();
-  const details = await Promise.all(services.map((service) => client("GET /v1/services/{ref}", { ref: service.id })));
-  return details.flatMap(({ name, spec }) => {
-    const paths = writableHostFolders(spec);
-    return paths.length === 0 ? [] : [`${name} (${paths.join(", ")})`];
-  });
 }
 
 type IdleData = { readonly withBackups: readonly VolumeView[]; readonly unused: readonly VolumeView[] };

@@ -16,6 +16,7 @@ import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../render/units.ts";
 import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
+import { warnIfLeavingHostFolders } from "./host-folders.ts";
 
 /** The maximum width of a failure message in a table. */
 const MAX_MESSAGE_COLUMNS = 60;
@@ -299,6 +300,7 @@ async function warnOfTarget(context: CliContext, ref: string, node: string): Pro
     volume === undefined ? [] : restoreDataWarnings(volume, await client("GET /v1/volumes"), nodeName);
   for (const warning of [...restoreTargetWarnings(placements, node), ...dataWarnings])
     printInfo(context, `warning: ${warning}`);
+  if (volume !== undefined) await warnIfLeavingHostFolders(context, volume, nodeName);
 }
 
 /** davit volume snapshots [VOLUME] */

@@ -37,6 +37,7 @@ import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts
 import { readPruneInput, resolveNames } from "./prune-input.ts";
 import { volumeUse } from "./use.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
+import { warnIfLeavingHostFolders } from "./host-folders.ts";
 
 /** davit volume ls */
 const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -516,6 +517,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
       await warnOfVolumesCopiedTogether(this, before);
+      await warnIfLeavingHostFolders(this, before, replica.node);
       if (replica.isOfEarlierData === true)
         printInfo(this, "warning: that copy is from before the last import or restore, so it has none of that data");
       if (emptyOn?.includes(replica.node) === true)

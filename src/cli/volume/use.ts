@@ -8,6 +8,7 @@ import { type CliContext, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
+import { warnIfLeavingHostFolders } from "./host-folders.ts";
 
 /** davit volume use VOLUME [--node NODE] */
 export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: string }, [string], CliContext>({
@@ -29,6 +30,9 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
     const client = await this.client();
     const volumesBefore = await client("GET /v1/volumes");
     const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
+    const before = volumesBefore.find(({ id }) => id === volume.id);
+    const [target] = volume.transfer === undefined ? (volume.tiedTo ?? volume.nodes) : [volume.transfer.to];
+    if (before !== undefined && target !== undefined) await warnIfLeavingHostFolders(this, before, target);
     if (node === undefined || volume.transfer !== undefined) {
       await waitForTransfer(this, volume, waitFlags);
       return;

@@ -271,10 +271,10 @@ export type Task = {
    */
   readonly waitReason?: string;
   /**
-   * Set if the task is waiting for another task of its slot to stop ("task") or for a dependency to start ("service").
-   * Absent if it only waits for a node with capacity.
+   * Set if the task is waiting for another task of its slot to stop ("task"), for a dependency to start ("service"),
+   * or for the last step of its volume's move or import ("transfer"). Absent if it only waits for a node with capacity.
    */
-  readonly waitsFor?: "task" | "service";
+  readonly waitsFor?: "task" | "service" | "transfer";
   /** The task's address on the node's bridge. It stays the same across attempts and reboots. */
   readonly address?: string;
   readonly hostPorts: readonly HostPort[];

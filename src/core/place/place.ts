@@ -5,7 +5,7 @@
 import { engineDownCondition } from "../facts/nodes.ts";
 import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
-import { lockedVolumes } from "../facts/volume-transfers.ts";
+import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import { LEASE_MS } from "../model/lease.ts";
 import type { GenericResourceIds, HostPort, Node } from "../model/records.ts";
@@ -30,7 +30,7 @@ export type Placement =
   /**
    * The reason why the task is not placed. `isWaitingForNodes` is set if possibly eligible nodes are about to connect.
    */
-  | { readonly reason: string; readonly isWaitingForNodes?: true };
+  | { readonly reason: string; readonly isWaitingForNodes?: true; readonly waitsFor?: "transfer" };
 
 /** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
@@ -73,7 +73,8 @@ function scanAllNodes(context: SchedulingContext): Placement {
   }
   const placed = bestNode === undefined ? undefined : allocationOn(bestNode, context);
   if (placed !== undefined) return { placed };
-  return { reason: unavailableVolumeReason(world, cluster, request) ?? summariseFailures(failures, fixedNode?.name) };
+  const reason = unavailableVolumeReason(world, cluster, request) ?? summariseFailures(failures, fixedNode?.name);
+  return lockOf(world, request) === undefined ? { reason } : { reason, waitsFor: "transfer" };
 }
 
 function allocationOn(usage: NodeUsage, { world, request }: SchedulingContext): Allocation | undefined {
@@ -259,7 +260,7 @@ export function unavailableVolumeReason(
   const { template, mode, slot } = request;
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const names = volumeNames(template, slot);
-  const lockedVolume = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
+  const lockedVolume = lockOf(world, request);
   if (lockedVolume !== undefined) return lockedVolume.reason;
   for (const pin of cluster.pinnedVolumesOf(names)) {
     const { volume } = pin;
@@ -278,6 +279,13 @@ export function unavailableVolumeReason(
     }
   }
   return undefined;
+}
+
+function lockOf(
+  { state }: World,
+  { template, slot }: Pick<PlacementRequest, "template" | "slot">,
+): LockedVolume | undefined {
+  return lockedVolumes(state).find(({ volume }) => volumeNames(template, slot).includes(volume));
 }
 
 /** Describes volume data on removed nodes. The task waits until the host rejoins or a user gives up the data. */

@@ -61,10 +61,7 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
       return { ...cancelMove(world, existing, sourceNode), result: volume };
     if (existing?.to === targetNode.id || (existing === undefined && sourceNode.id === targetNode.id))
       return unchanged(volume);
-    if (existing !== undefined)
-      throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-        hint: `see davit volume ls; to cancel a move, run davit volume move ${volume.name} ${sourceNode.name}`,
-      });
+    if (existing !== undefined) throw transferInProgressError(prefix, state, existing);
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
     for (const item of volumes) checkMovable(state, item, prefix);

@@ -1,0 +1,34 @@
+// Warns of the writable host folders that services leave behind when a command takes them to another node.
+
+import type { VolumeView } from "../../contract/volumes.ts";
+import { writableHostFolders } from "../../core/commands/checks/check-host-folders.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { type CliContext, printInfo } from "../context.ts";
+
+/** Leaves out global services, which stay on their nodes, and services that are gone. */
+export async function warnOfHostFolders(context: CliContext, refs: readonly string[], node: string): Promise<void> {
+  const client = await context.client();
+  const services = await Promise.all(
+    refs.map((ref) => client("GET /v1/services/{ref}", { ref }).catch(skipIfNotFound)),
+  );
+  const folders = services.flat().flatMap(({ name, mode, spec }) => {
+    const paths = mode.kind === "global" ? [] : writableHostFolders(spec);
+    return paths.length === 0 ? [] : [`${name} (${paths.join(", ")})`];
+  });
+  if (folders.length > 0)
+    printInfo(
+      context,
+      `these services write to folders of ${node}, which davit does not move: ${folders.join("; ")}. On another node they start without that data, unless the folder is a share that is mounted there too`,
+    );
+}
+
+function skipIfNotFound(error: unknown): never[] {
+  if (error instanceof DavitError && error.code === "not_found") return [];
+  throw error;
+}
+
+/** `volume` is the view from before its data changes to the node `target`. */
+export async function warnIfLeavingHostFolders(context: CliContext, volume: VolumeView, target: string): Promise<void> {
+  const { nodes, tiedTo = nodes, services = [] } = volume;
+  if (tiedTo.length > 0 && !tiedTo.includes(target)) await warnOfHostFolders(context, services, tiedTo.join(", "));
+}
