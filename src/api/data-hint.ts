@@ -71,7 +71,7 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
   const other = pinnedVolumes.find(({ node }) => node !== first?.node);
   if (first === undefined || other === undefined) return undefined;
   const moves = `davit volume move ${other.name} ${first.node}, or davit volume move ${first.name} ${other.node}`;
-  return `${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run davit volume adopt ${other.name} --node ${first.node}`;
+  return `volume ${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run davit volume adopt ${other.name} --node ${first.node}`;
 }
 
 /**

@@ -50,6 +50,19 @@ describe("a change that takes a stack past a limit", () => {
     expect((await client("GET /v1/services"))[0]?.desired).toBe(2_500);
   });
 
+  test("fifty headers or addresses of an ingress route count as one route", async () => {
+    const { client } = await serve();
+    await client("PATCH /v1/limits", { body: { routes: 3 } });
+    const requestHeaders = Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`X-H${at}`, "1"]));
+    const withDenied = (count: number) => {
+      const deny = Array.from({ length: count }, (_, at) => `192.0.2.${at}`);
+      const ingress = [{ host: "shop.test", path: "/", port: 80, tls: "off", requestHeaders, deny }] as const;
+      return stackOf("shop", [{ ...serviceOf("shop", "web", { replicas: 1 }), ingress }]);
+    };
+    await deploy(client, withDenied(49));
+    expect((await refusal(deploy(client, withDenied(50)))).message).toContain("4 ingress routes");
+  });
+
   test("each user of an ingress route counts as one route towards the stack's limit on routes", async () => {
     const { client } = await serve();
     const users = Array.from({ length: 1_000 }, (_, at) => ({ name: `u${at}`, hash: "$6$salt$abcdefgh" }));

@@ -109,7 +109,10 @@ const portRule = fields<PortSpec>({
       }));
     if (!scope.takesOthersPort(from, protocol)) return requireGrant(`publishes port ${ports}`, "port", ports);
     const what = `publishes port ${ports}, which is also used outside the stack`;
-    return [{ what, grant, isExact: true, remedy: "choose another port" }];
+    // With the grant, a port for all nodes would still be refused as taken.
+    return [
+      { what, grant, isExact: true, remedy: "choose another port", ...(mode !== "host" && { isOnlyRemedy: true }) },
+    ];
   },
   target: "allowed",
   protocol: "allowed",

@@ -181,10 +181,12 @@ function changedMountReason(state: State, { name }: Volume): VolumeBlockReason |
 
 /**
  * Whether a task that is already placed must not start with the volume, because its node may not have the newest data.
- * The tasks of a global service (`boundNodeId`) never wait, because each node has its own data.
+ * The tasks of a global service (`boundNodeId`) never wait, because each node has its own data. The removal of a service
+ * can end a hold before the planner has stopped its tasks, so those go on waiting.
  */
-export function isOnHoldFor(state: State, volume: Volume, { nodeId, boundNodeId }: Task): boolean {
+export function isOnHoldFor(state: State, volume: Volume, { serviceId, nodeId, boundNodeId }: Task): boolean {
   if (boundNodeId !== undefined) return false;
+  if (!state.service.has(serviceId)) return true;
   const hasStaleData = state.volumePin.get(volume.id)?.staleNodeIds?.some((id) => id === nodeId) === true;
   return hasStaleData || volumeBlockReason(state, volume) !== undefined;
 }

@@ -6,6 +6,7 @@ import { namedConfigsOf } from "../model/named-config.ts";
 import { usedConfigIds } from "../assignments/assignments.ts";
 import { blobsOf, totalBytes } from "../model/image.ts";
 import type { LimitName } from "../model/limits.ts";
+import type { IngressSpec } from "../model/ingress.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import { secretValueIdsOf } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
@@ -65,7 +66,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   return {
     tasks: sum(services, ({ tasks }) => tasks),
     ports: sum(services, ({ spec }) => spec.template.ports.length),
-    routes: sum(services, ({ spec }) => sum(spec.ingress ?? [], ({ users = [] }) => 1 + users.length)),
+    routes: sum(services, ({ spec }) => sum(spec.ingress ?? [], routeCountOf)),
     rules: networkRulesOf(state, isSelected, services),
     volumes: sum(volumes, volumeCountOf),
     // Each task is sent to its node with a copy of the template.
@@ -82,6 +83,14 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
       sizeOfRecords(state.configFile, configsOf(versions, [])) +
       images.length * IMAGE_RECORD_BYTES,
   };
+}
+
+/** Each header and address is a part of the proxy's configuration on every node, but a far smaller one than a route. */
+const ENTRIES_PER_ROUTE = 50;
+
+function routeCountOf({ users = [], requestHeaders, responseHeaders, allow = [], deny = [] }: IngressSpec): number {
+  const headers = Object.keys(requestHeaders ?? {}).length + Object.keys(responseHeaders ?? {}).length;
+  return 1 + users.length + Math.floor((headers + allow.length + deny.length) / ENTRIES_PER_ROUTE);
 }
 
 /**

@@ -37,7 +37,7 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
     confinedValue: 200,
     unit: "count",
     noun: "ingress routes and users of routes",
-    remedy: "use fewer routes or users",
+    remedy: "use fewer routes, users, headers or addresses (davit help limits)",
   },
   /** A node loads this many in a few seconds. Its agent gives up after 30 s. */
   rules: {

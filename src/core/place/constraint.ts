@@ -105,7 +105,8 @@ export function describeUnmetConstraint({ attribute, operator, value }: Constrai
 } {
   const name = attribute.replace(/^node\.labels\./, "label ").replace(/^engine\.labels\./, "engine label ");
   if (operator === "!exists") return { singular: `has ${name}`, plural: `have ${name}` };
-  const shortForm = { "==": `${name}=${value}`, "!=": `${name} other than ${value}`, exists: name }[operator as string];
+  if (operator === "!=") return { singular: `has ${name}=${value}`, plural: `have ${name}=${value}` };
+  const shortForm = { "==": `${name}=${value}`, exists: name }[operator as string];
   const isList = operator === "in" || operator === "notin";
   const description = shortForm ?? `${name} ${operator} ${isList ? `(${value})` : value}`;
   return { singular: `lacks ${description}`, plural: `lack ${description}` };

@@ -27,6 +27,7 @@ import {
   removeLostReplacedVolumes,
 } from "./record-volumes.ts";
 import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
+import { disownReusedVolumes } from "./reused-volumes.ts";
 
 export function reconcileInventories(
   state: State,
@@ -67,9 +68,10 @@ export function reconcileInventories(
     ...(isAfterRestore ? nodesWithoutInventory.map(unreportedHostOf) : []),
   ];
   const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
+  const reused = isAfterRestore ? disownReusedVolumes(state, inventories, changeSet) : [];
   putCluster({
     ...cluster,
-    ...(isAfterRestore && withStackChanges(state, inventories, cluster.restore)),
+    ...(isAfterRestore && withStackChanges(state, inventories, cluster.restore, reused)),
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });

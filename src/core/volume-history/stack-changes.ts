@@ -16,14 +16,16 @@ type UnknownVolume = { readonly name: string; readonly stack: string; readonly u
 
 /**
  * Adds an entry for each such change. A deployment of the stack clears it. If the user has dismissed the warnings before
- * the last node answered, only a volume that a service has certainly left brings them back.
+ * the last node answered, only a volume that a service has certainly left brings them back, or one of `reused`, whose
+ * name another stack has taken.
  */
 export function withStackChanges(
   state: State,
   inventories: Inventories,
   restore: RestoreRecord | undefined,
+  reused: readonly MissingService[],
 ): Pick<Cluster, "restore"> {
-  const known = findFormerMounts(state, inventories, restore);
+  const known = [...reused, ...findFormerMounts(state, inventories, restore)];
   if (restore === undefined)
     return known.length === 0 ? {} : { restore: { missing: known, uncheckedServices: [], uncheckedNodes: [] } };
   const suspected = findChangedMounts(state, inventories, restore).filter(

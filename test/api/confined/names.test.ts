@@ -104,6 +104,13 @@ describe("names", () => {
     await ci("POST /v1/services/{ref}/restart", X);
   });
 
+  test("the refusal of a port that another stack publishes on all nodes recommends no grant, because none would help", async () => {
+    const serving = await setUp();
+    await grant(serving, "ci", "port=9000-9099");
+    await deploy(serving.client, stack({ ports: ["9001:80"] }, {}, "blog"));
+    expect(await forbidden(deploy(serving.ci, stack({ ports: ["9001:80"] })))).toMatch(/\nchoose another port$/);
+  });
+
   test("a wildcard host grant does not allow a name that another stack's wildcard route covers, but an already deployed route stays allowed", async () => {
     const serving = await setUp();
     const { ci, client } = serving;

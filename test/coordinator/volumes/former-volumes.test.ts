@@ -1,15 +1,17 @@
 // A service changes to another volume after a backup of the coordinator, and its node misses the restore. The backup's
 // task must not start on the former volume, in whichever order the node answers and the stack is deployed again.
+// Nor must a restored stack get the data of another stack that has used the volume's name since.
 
 import { expect, test } from "vitest";
 import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { applyChanges, copyState } from "../../../src/core/model/world.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
+const VOLUME = { driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
 const deploymentWith = (volume: string) =>
   deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume })]));
 
@@ -20,8 +22,7 @@ async function restored(last: string, isNodeReady: boolean): Promise<HistoryClus
   const backup = copyState(cluster.shop.world.state);
   const disk = cluster.disk("n1");
   if (!disk.entries.has(last)) disk.put(last, ["b"]);
-  const volume = { name: last, driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
-  await disk.store.admitTask([volume], "shop_db");
+  await disk.store.admitTask([{ ...VOLUME, name: last }], "shop_db");
   await cluster.wait();
   cluster.setReady("n1", isNodeReady);
   await cluster.restore(backup);
@@ -55,6 +56,12 @@ test("the deployment that ends the hold does not let the waiting task start on t
   expect(startableVolumes(cluster)).toEqual(["other"]);
 });
 
+test("the removal that ends the hold does not let the waiting task start either", async () => {
+  const cluster = await restored("other", true);
+  cluster.shop.run(removeStack({ name: "shop", volumes: false }));
+  expect([cluster.view().hold, startableVolumes(cluster)]).toEqual([undefined, []]);
+});
+
 test("a deployment that keeps the held volume keeps the waiting task", async () => {
   const cluster = await restored("other", true);
   cluster.shop.run(deploymentWith("data"));
@@ -71,5 +78,32 @@ test.each([
     await cluster.run(deploymentWith("other"));
     await answer(cluster);
     expect(startableVolumes(cluster)).toEqual(startable);
+  },
+);
+
+test.each([
+  ["blog_db", true],
+  ["shop_db", false],
+  ["shop_later", false],
+])(
+  "a volume that was created again since the backup waits, and outlives its stack, if another stack has used it (%s)",
+  async (service, isReused) => {
+    const cluster = new HistoryCluster();
+    await cluster.write("a");
+    const backup = cluster.backUp();
+    const disk = cluster.disk("n1");
+    disk.entries.delete("data");
+    disk.put("data", ["later"]);
+    await disk.store.admitTask([{ ...VOLUME, name: "data" }], service);
+    await cluster.clock.advance(0);
+    await cluster.restore(backup);
+    const { hold, stack } = cluster.view();
+    expect([hold?.reason, stack, startableVolumes(cluster)]).toEqual(
+      isReused
+        ? [expect.stringContaining("now has the data of blog_db"), undefined, []]
+        : [undefined, "shop", ["data"]],
+    );
+    cluster.shop.run(removeStack({ name: "shop", volumes: true }));
+    expect(cluster.shop.world.state.volumeDeletion.has("data")).toBe(!isReused);
   },
 );

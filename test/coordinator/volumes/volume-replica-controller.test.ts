@@ -5,6 +5,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { VolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
 import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica, shouldAutoPromote } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { beginCutover, completeTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
 import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
@@ -17,6 +18,7 @@ import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
+import { serviceOf, stackOf, volumeOf } from "../../fakes/stacks.ts";
 import { agreeableStore } from "../../fakes/volume-store-client.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
@@ -207,6 +209,26 @@ test("a new volume replica goes to a node with free space, even one that was ful
   story.stop();
 });
 
+test("a second copy leaves a node that a new constraint excludes, and is reported as unusable until another node can have it", async () => {
+  const story = new Scenario();
+  const { shop } = story;
+  await story.wait(30_000);
+  const constraints = [{ attribute: "node.hostname", operator: "!=", value: shop.other }] as const;
+  const db = serviceOf("shop", "db", { replicas: 1, volume: "data" });
+  const template = { ...db.template, placement: { ...db.template.placement, constraints } };
+  const volumes = [{ ...volumeOf("shop", "data"), copy: {} }];
+  shop.run(deployStack({ ...stackOf("shop", [{ ...db, template }]), volumes }));
+  await story.wait(30_000);
+  expect([story.record?.nodeId, shop.pin?.noReplicaReason]).toEqual([
+    shop.other,
+    expect.stringContaining("has node.hostname="),
+  ]);
+  const third = shop.join("n3");
+  await story.wait(30_000);
+  expect([story.record?.nodeId, shop.pin?.noReplicaReason]).toEqual([third, undefined]);
+  story.stop();
+});
+
 test("when a volume moves to the node that has its replica, the replica moves to the volume's old node", async () => {
   const story = new Scenario();
   const { shop } = story;
@@ -216,6 +238,8 @@ test("when a volume moves to the node that has its replica, the replica moves to
   if (transfer === undefined) expect.fail("nothing moves");
   shop.run(beginCutover(transfer.id, story.worldOf, shop.world.nowMs));
   await story.wait(10_000);
+  const [event] = completeTransfer(transfer.id)(shop.world.state).events;
+  expect(event?.message).toContain(`${shop.dataNode} gets the second copy, and keeps its old copy as replaced data`);
   shop.run(completeTransfer(transfer.id));
   expect(story.record).toMatchObject({ nodeId: shop.dataNode });
   expect(story.record?.snapshotAtMs).toBe(transfer.startedAtMs);

@@ -68,7 +68,7 @@ describe("filters", () => {
       "a node that is not to be it",
       () => undefined,
       placing({ constraints: [{ attribute: "node.hostname", operator: "!=", value: "n1" }] }),
-      "lacks node.hostname other than n1",
+      "has node.hostname=n1",
     ],
     ["a node of another platform", () => undefined, placing({ platforms: ["linux/arm64"] }), "cannot run linux/arm64"],
     [

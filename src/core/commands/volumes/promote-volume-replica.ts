@@ -84,7 +84,9 @@ export function promoteVolumeReplica(
     // user's only option would be an empty volume. The user can move both volumes to one node afterwards.
     const blocker = promotionBlocker(world, replica, nowMs, mountedTogether(state, volume));
     if (blocker !== undefined)
-      throw new DavitError("unavailable", `${prefix}: ${blocker}`, { hint: "see davit node ls" });
+      throw new DavitError("unavailable", `${prefix}: ${blocker}`, {
+        hint: "see davit node ls. If a constraint excludes that node, deploy the stack without it, and promote the copy then",
+      });
     return { ...promote(state, replica, nowMs), result: volume };
   };
 }

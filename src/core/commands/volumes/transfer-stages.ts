@@ -234,6 +234,11 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
     ...(hasChangedNode && hasPreviousData
       ? [`its previous data stays as an old copy on ${nodeName(state, replacedNodeId)}`]
       : []),
+    ...(from !== undefined && volumeReplicaOf(state, volume.id)?.nodeId === to
+      ? [
+          `${nodeName(state, from)} gets the second copy, and keeps its old copy as replaced data until you run davit volume prune ${volume.name}`,
+        ]
+      : []),
     ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} until you run davit volume prune`]),
     ...switched
       .filter(({ id }) => id !== volume.id)

@@ -6,6 +6,7 @@
 import { isLost } from "../../facts/nodes.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
+import { isGlobalService } from "../../facts/tied-nodes.ts";
 import {
   hasOtherDataOn,
   isAbandonedFirstCopy,
@@ -18,12 +19,14 @@ import { NO_SPACE_REASON } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { DataHistory } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
-import type { Change, Volume } from "../../model/records.ts";
+import type { Change, Node, Volume } from "../../model/records.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
+import { mayRunOn } from "../../place/node-constraints.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
+import { specOf } from "../versions.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "./volume-deletions.ts";
@@ -153,14 +156,17 @@ function planReplica(
         ];
   const deletions = records.map((record) => ({ op: "delete", kind: "volumeReplica", id: record.id }) as const);
   if (existing?.isSourceAbandoned === true) return deletions;
-  // No task can start on a draining or dead node, so a replica there could not be promoted.
-  const isDrainingOrDead = replicaNode?.availability === "drain" || replicaNode?.confirmedDeadAtMs !== undefined;
   // A complete replica stays assigned to a lost node, which may return. A first sync must not wait for a lost node.
   const isStuck =
     replicaNode !== undefined &&
     isLost(world, replicaNode.id) &&
     (existing?.snapshotAtMs ?? existing?.stagedAtMs) === undefined;
-  if (replicaNode !== undefined && !isDrainingOrDead && !isStuck && !isDiskFull(replicaNode.id))
+  if (
+    replicaNode !== undefined &&
+    mayBePromotedOn(state, volumes, replicaNode) &&
+    !isStuck &&
+    !isDiskFull(replicaNode.id)
+  )
     return [...assignReplicaTo(replicaNode.id), ...setNoReplicaReason(state, volumeIds, undefined)];
   // Drop an existing replica only while the primary node is connected, so that a new replica can be made.
   if (replicaNode !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
@@ -173,6 +179,15 @@ function planReplica(
     ...(replicaNode === undefined ? deletions : assignReplicaTo(replicaNode.id)),
     ...setNoReplicaReason(state, volumeIds, placement.reason),
   ];
+}
+
+/** No task can start on a draining or dead node, or on one that its constraints exclude. */
+function mayBePromotedOn(state: State, volumes: readonly Volume[], node: Node): boolean {
+  if (node.availability === "drain" || node.confirmedDeadAtMs !== undefined) return false;
+  return state.service
+    .values()
+    .filter((service) => !isGlobalService(service) && volumes.some((volume) => mountsVolume(state, service, volume)))
+    .every((service) => mayRunOn(state, specOf(state, service).template.placement, node));
 }
 
 /**
