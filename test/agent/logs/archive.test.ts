@@ -86,6 +86,18 @@ test("when the log archive is short of space, the service that uses the most spa
   expect(await keysOf(node)).toEqual(["loud.3", "quiet.1"]);
 });
 
+test("when the log archive is short of space, a stack with many small logs loses them before another stack's larger log", async () => {
+  const node = new NodeLogs();
+  await node.remove(node.add({ ...logOf("shop_web"), stack: "shop" }, noise(900)));
+  const { size } = statSync(join(node.directory, readdirSync(node.directory)[0] ?? ""));
+  for (const name of ["a", "b", "c", "d", "e", "f"])
+    await node.remove(node.add({ ...logOf(`blog_${name}`), stack: "blog" }, noise(400)));
+  await node.configure({ maxAgeMs: DAY_MS, maxBytes: Math.round(2.6 * size) });
+  const keys = await keysOf(node);
+  expect(keys).toContain("shop_web.1");
+  expect(keys).toHaveLength(4);
+});
+
 test.each([
   { maxAgeMs: 0, maxBytes: 1e9 },
   { maxAgeMs: DAY_MS, maxBytes: 0 },

@@ -1,5 +1,6 @@
-// Deletes archived logs that are too old or exceed the node's space for logs. The service that uses the most space
-// loses its oldest log first, so that one service with much output does not displace the logs of the others.
+// Deletes archived logs that are too old or exceed the node's space for logs. In the stack that uses the most space,
+// the service that uses the most loses its oldest log first. So neither a service with much output nor a stack with
+// many services displaces the logs of the others.
 
 import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -16,10 +17,14 @@ const ABANDONED_AFTER_MS = 60_000;
 /** `service` is absent for a temporary file. */
 type StoredFile = {
   readonly name: string;
-  readonly service?: string;
+  readonly service?: string | undefined;
+  readonly stack?: string | undefined;
   readonly bytes: number;
   readonly savedAtMs: number;
 };
+
+/** The logs of a service, or the services of a stack, with their total cost. */
+type Share<Part> = { readonly parts: Part[]; cost: number };
 
 /** Returns the number of bytes that the archive may use. */
 export function spaceForLogs({ maxBytes }: LogRetention, freeBytes: number, usedBytes: number): number {
@@ -52,11 +57,11 @@ export async function pruneArchive(
 async function readFiles(directory: string): Promise<readonly StoredFile[]> {
   const files: StoredFile[] = [];
   for (const name of await listFiles(directory)) {
-    const service = parseArchiveFileName(name)?.service;
-    if (service === undefined && !name.endsWith(".tmp")) continue;
+    const log = parseArchiveFileName(name);
+    if (log === undefined && !name.endsWith(".tmp")) continue;
     const stats = await stat(join(directory, name)).catch(() => undefined);
     if (stats !== undefined)
-      files.push({ name, ...(service !== undefined && { service }), bytes: stats.size, savedAtMs: stats.mtimeMs });
+      files.push({ name, service: log?.service, stack: log?.stack, bytes: stats.size, savedAtMs: stats.mtimeMs });
   }
   return files;
 }
@@ -68,18 +73,27 @@ function fitWithin(
   costOf: (file: StoredFile) => number,
 ): readonly StoredFile[] {
   const newestFirst = files.toSorted((a, b) => b.savedAtMs - a.savedAtMs);
-  const services = [...Map.groupBy(newestFirst, ({ service }) => service).values()].map((serviceFiles) => ({
-    files: serviceFiles,
-    cost: totalOf(serviceFiles, costOf),
+  const sharesBy = (logs: readonly StoredFile[], keyOf: (file: StoredFile) => unknown): Share<StoredFile>[] =>
+    [...Map.groupBy(logs, keyOf).values()].map((parts) => ({ parts, cost: totalOf(parts, costOf) }));
+  // A service without a stack counts like a stack of its own.
+  const stacks = sharesBy(newestFirst, ({ stack, service }) => stack ?? `/${service}`).map(({ parts, cost }) => ({
+    parts: sharesBy(parts, ({ service }) => service),
+    cost,
   }));
   for (let excess = totalOf(files, costOf) - limit; excess > 0;) {
-    const largest = services.reduce((a, b) => (b.cost >= a.cost ? b : a));
-    const oldest = largest.files.pop();
+    const stack = largestOf(stacks);
+    const service = largestOf(stack.parts);
+    const oldest = service.parts.pop();
     if (oldest === undefined) break;
-    largest.cost -= costOf(oldest);
+    service.cost -= costOf(oldest);
+    stack.cost -= costOf(oldest);
     excess -= costOf(oldest);
   }
-  return services.flatMap((service) => service.files);
+  return stacks.flatMap((stack) => stack.parts.flatMap((service) => service.parts));
+}
+
+function largestOf<Part>(shares: readonly Share<Part>[]): Share<Part> {
+  return shares.reduce((a, b) => (b.cost >= a.cost ? b : a));
 }
 
 function sizeOf({ bytes }: StoredFile): number {
