@@ -24,8 +24,10 @@ export async function findRemovedLogTarget(
   const lostNodes = (await client("GET /v1/nodes"))
     .filter(({ presence }) => presence === "lost")
     .map(({ name }) => name);
-  if (lostNodes.length === 0) throw error;
-  const warning = `if it was removed, its logs may be on a node that is down: ${lostNodes.join(", ")}`;
+  const warning =
+    lostNodes.length === 0
+      ? "if it was removed, it wrote nothing or its logs are no longer kept"
+      : `if it was removed, its logs may be on a node that is down: ${lostNodes.join(", ")}`;
   throw new DavitError(
     "not_found",
     `${error.message} (${warning})`,
