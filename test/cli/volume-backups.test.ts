@@ -205,6 +205,18 @@ test("`volume snapshots` lists backups, and `volume restore` asks for confirmati
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ kind: "restore", snapshot: "1a2b3c4d" });
 });
 
+test("`volume snapshots` says that a backup is dated in the future", async () => {
+  const { backend, client } = await shop();
+  const { nowMs } = backend.model;
+  backend.snapshotsOf = () => [
+    { id: "1a2b3c4d", atMs: nowMs + 5_000 },
+    { id: "5e6f7a8b", atMs: nowMs + 7_200_000 },
+  ];
+  const cli = new Harness({ client, nowMs });
+  await cli.run("volume", "snapshots", "old_data", "--from", "/mnt/nas");
+  expect(cli.stdout).toMatch(/1a2b3c4d .* ago\n.*5e6f7a8b .* in the future/);
+});
+
 test("before a volume's first backup, `volume snapshots` says how to make one instead of quoting restic", async () => {
   const { backend, client } = await shop();
   const { volume, volumeBackup } = backend.model.state;

@@ -29,6 +29,15 @@ test("`volume ls` shows the date of a volume's outdated copy, and `volume use` r
   expect(tasks.map(({ nodeId }) => nodeId)).toEqual([N2]);
 });
 
+test("`volume ls` lists a node with an old copy once, also if a global service is placed there", async () => {
+  const { backend, client, id } = await serveShop();
+  const { volumePin } = backend.model.state;
+  volumePin.set(id, { ...volumePin.get(id), id, nodeIds: [N1, N2], tiedNodeIds: [N1] });
+  const cli = new Harness({ client, nowMs: backend.model.nowMs });
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toMatch(/n1 \(tied\), n2 \(old copy, used [^)]*\) /);
+});
+
 test("`volume use` fails if no node is given, or if the node has no copy of the volume or does not answer", async () => {
   const { backend, client, id } = await serveShop();
   const cli = new Harness({ client });

@@ -20,6 +20,8 @@ import { warnIfLeavingHostFolders } from "./host-folders.ts";
 
 /** The maximum width of a failure message in a table. */
 const MAX_MESSAGE_COLUMNS = 60;
+/** A difference between clocks that is not worth a remark. */
+const CLOCK_TOLERANCE_MS = 60_000;
 
 const VOLUME_ARGUMENT = singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames);
 const BACKUP_WAIT_FLAGS = {
@@ -381,9 +383,15 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
     id,
     at.replace(/\.\d+Z$/, "Z"),
     bytes === undefined ? "-" : formatBytes(bytes),
-    `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}${isKept === true ? " (may be of earlier data: keep does not remove it)" : ""}`,
+    `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isKept === true ? " (may be of earlier data: keep does not remove it)" : ""}`,
   ]);
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
+}
+
+function describeAge(at: string, nowMs: number): string {
+  return Date.parse(at) > nowMs + CLOCK_TOLERANCE_MS
+    ? "in the future (the clock of its node was wrong, or yours is)"
+    : `${formatAge(at, nowMs)} ago`;
 }
 
 /**

@@ -103,7 +103,9 @@ type CopyLabel = { readonly node: string; readonly label: string };
  * service also mounts the volume, `tiedTo` lists the nodes whose data the other services use.
  */
 function describeCopies(volume: VolumeView, nowMs: number): readonly CopyLabel[] {
-  const { nodes, removedNodes = [], copy, oldOn = [], lastUsed, isMissing, tiedTo, emptyOn, hold } = volume;
+  const { removedNodes = [], copy, oldOn = [], lastUsed, isMissing, tiedTo, emptyOn, hold } = volume;
+  // A global service is also placed on a node with an old copy, although its task does not start there.
+  const nodes = volume.nodes.filter((node) => !oldOn.includes(node));
   const describe = (node: string, ...notes: readonly (string | undefined)[]): CopyLabel => ({
     node,
     label: withNotes(node, ...notes, emptyOn?.includes(node) === true ? "empty" : undefined),
