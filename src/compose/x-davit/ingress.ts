@@ -19,6 +19,8 @@ import type { ComposeReader } from "../spec/reader.ts";
 
 /** The path of `x-davit.ingress` in the table of Compose keys. The star stands for any service name. */
 const INGRESS_KEY_PATTERN = "services.*.x-davit.ingress";
+/** Half of what HAProxy passes: `tune.http.maxhdr`, and `tune.bufsize` without `tune.maxrewrite`. */
+const USUAL_HEADERS = { count: 50, characters: 7_680 } as const;
 
 export const INGRESS_KEYS: KeyTable = {
   [INGRESS_KEY_PATTERN]: keyRow(
@@ -141,6 +143,7 @@ function readRoute(
   };
   for (const problem of [...optionsProblems(options), ...tcpProblems(spec)])
     reader.reportProblem(map.at, keyPath, problem);
+  warnOfOptions(reader, map, keyPath, options);
   return spec;
 }
 
@@ -183,6 +186,22 @@ function readOptions(reader: ComposeReader, map: MapNode, keyPath: string): Ingr
     accessLog: reader.bool(...field("access_log")) === true ? true : undefined,
   };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+}
+
+/** Warns of options that are valid, but hardly do what the user wants. */
+function warnOfOptions(reader: ComposeReader, map: MapNode, keyPath: string, options: IngressOptions): void {
+  const warn = (key: string, message: string): void =>
+    reader.reportWarning(get(map, key)?.at ?? map.at, `${keyPath}.${key}`, message);
+  if (get(map, "allow") !== undefined && options.allow === undefined)
+    warn("allow", "has no addresses, so everybody can reach this route: list those who may, or remove the key");
+  for (const [key, headers] of [
+    ["request_headers", options.requestHeaders],
+    ["response_headers", options.responseHeaders],
+  ] as const) {
+    const added = Object.entries(headers ?? {}).filter(([, value]) => value !== "");
+    if (added.length > USUAL_HEADERS.count || added.flat().join("").length > USUAL_HEADERS.characters)
+      warn(key, "requests may fail: the proxy passes at most 100 headers and 15 KiB, with those that you do not set");
+  }
 }
 
 function readUsers(reader: ComposeReader, node: ComposeNode | undefined, path: string): IngressOptions["users"] {
