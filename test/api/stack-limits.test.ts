@@ -50,6 +50,17 @@ describe("a change that takes a stack past a limit", () => {
     expect((await client("GET /v1/services"))[0]?.desired).toBe(2_500);
   });
 
+  test("fifty finished tasks that a job can keep count as one task", async () => {
+    const { client } = await serve();
+    const withHistory = (keptRuns: number) => {
+      const mode = { kind: "replicated-job", concurrency: 2, completions: 10_000 } as const;
+      const job = { after: [], overlap: "forbid", startingDeadlineMs: 0, timeoutMs: 0, keptRuns } as const;
+      return stackOf("shop", [{ ...serviceOf("shop", "import", { replicas: 1 }), mode, job }]);
+    };
+    await deploy(client, withHistory(10), { dryRun: true });
+    expect((await refusal(deploy(client, withHistory(100)))).message).toContain("20002 tasks");
+  });
+
   test("fifty headers or addresses of an ingress route count as one route", async () => {
     const { client } = await serve();
     await client("PATCH /v1/limits", { body: { routes: 3 } });

@@ -64,7 +64,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   const ownValues = secrets.map(({ value }) => value);
   const blobs = new Map(images.flatMap(blobsOf).map((blob) => [blob.digest, blob]));
   return {
-    tasks: sum(services, ({ tasks }) => tasks),
+    tasks: sum(services, ({ spec, tasks }) => tasks + historyCountOf(spec, tasks)),
     ports: sum(services, ({ spec }) => spec.template.ports.length),
     routes: sum(services, ({ spec }) => sum(spec.ingress ?? [], routeCountOf)),
     rules: networkRulesOf(state, isSelected, services),
@@ -83,6 +83,15 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
       sizeOfRecords(state.configFile, configsOf(versions, [])) +
       images.length * IMAGE_RECORD_BYTES,
   };
+}
+
+/** A finished task keeps its record and its container, but needs far less than one that runs. */
+const FINISHED_TASKS_PER_TASK = 50;
+
+/** Returns the number of tasks that the finished runs of a job count as, once its history is full. */
+function historyCountOf({ mode, job }: ServiceSpec, tasks: number): number {
+  const tasksPerRun = mode.kind === "replicated-job" ? mode.completions : tasks;
+  return Math.floor(((job?.keptRuns ?? 0) * tasksPerRun) / FINISHED_TASKS_PER_TASK);
 }
 
 /** Each header and address is a part of the proxy's configuration on every node, but a far smaller one than a route. */

@@ -22,7 +22,7 @@ type Limit = {
 
 export const LIMITS: Readonly<Record<LimitName, Limit>> = {
   /** Ten nodes have addresses for about this many containers. */
-  tasks: { defaultValue: 2_500, unit: "count", noun: "tasks", remedy: "use fewer replicas" },
+  tasks: { defaultValue: 2_500, unit: "count", noun: "tasks", remedy: "use fewer replicas or a shorter job history" },
   /** Enough for five services that each have the maximum number of ports. */
   ports: {
     defaultValue: 5_000,
