@@ -64,9 +64,23 @@ export function dueReports(tracked: readonly TrackedProblem[], nowMs: number): r
     return [{ kind, entry, consequences: consequences.filter(({ isPresent }) => isPresent !== (kind === "resolved")) }];
   });
   const listedConsequences = new Set(reports.flatMap(({ consequences }) => consequences));
-  return reports
-    .filter(({ entry }) => !listedConsequences.has(entry))
-    .sort((a, b) => Number(a.kind === "resolved") - Number(b.kind === "resolved"));
+  return alternateStacks(reports.filter(({ entry }) => !listedConsequences.has(entry))).sort(
+    (a, b) => Number(a.kind === "resolved") - Number(b.kind === "resolved"),
+  );
+}
+
+/**
+ * Puts the first problem of every stack before the second of any, so that one stack cannot fill a message. Errors stay
+ * before warnings.
+ */
+function alternateStacks(reports: readonly Report[]): Report[] {
+  const groups = Map.groupBy(reports, ({ kind, entry: { problem } }) =>
+    [kind === "resolved", problem.severity, problem.subject.stack ?? `/${problem.id}`].join(),
+  );
+  const turns = new Map([...groups.values()].flatMap((group) => group.map((report, turn) => [report, turn] as const)));
+  const rankOf = (report: Report): number =>
+    (report.entry.problem.severity === "error" ? 0 : reports.length) + (turns.get(report) ?? 0);
+  return reports.toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
 /** Returns, by node ID, the problem under which the node's consequences are listed. */

@@ -179,6 +179,17 @@ describe("problems and their end", () => {
     expect(problems.filter(({ subject }) => !texts.includes(`service ${subject.name} `))).toEqual([]);
   });
 
+  test("many problems of one stack do not push the problem of another stack out of a notification", async () => {
+    const notifier = new Notifier("ntfy");
+    const inStack = (stack: string, name: string): ClusterProblem => {
+      const problem = serviceDown(`${stack}_${name}`);
+      return { ...problem, subject: { ...problem.subject, stack } };
+    };
+    const many = Array.from({ length: 100 }, (_, index) => inStack("blog", `web${index}`));
+    await notifier.run(2 * MINUTE, ...many, inStack("shop", "db"));
+    expect(notifier.delivered[0]?.message?.text).toMatch(/service shop_db does not run[^]*more: run davit status$/);
+  });
+
   test("a notification about many long problems stays below the size limits, and says how many problems it omits", async () => {
     const notifier = new Notifier("ntfy");
     const long = { summary: "ü".repeat(300), reason: "😀".repeat(2_000), remedy: "日".repeat(2_000) };
