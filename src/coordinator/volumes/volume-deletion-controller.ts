@@ -11,6 +11,7 @@ import {
   cancelDeletionOfLastCopy,
   isEmptyOrReplaced,
   isNodeAway,
+  keepChangedData,
   keepData,
   keepNewVolume,
   mayBeNewVolume,
@@ -127,7 +128,7 @@ export class VolumeDeletionController extends Controller {
       const nodesWithoutData = await this.#nodesThatLostCurrentData(volume, target, stored);
       if (nodesWithoutData.length > 0) return await this.#keepLastCopy(volume, nodeId, nodesWithoutData);
       const change = stored && (await this.#changeSinceRequest(volume, target));
-      if (change !== undefined) return void (await queue.commit(keepData(volume, nodeId, change)));
+      if (change !== undefined) return void (await queue.commit(keepChangedData(volume, nodeId, change)));
       const isStillWanted = queue.state.volumeDeletion.get(volume)?.targets.some((other) => other.nodeId === nodeId);
       if (isStillWanted !== true || deletionBlocker(worldOf(queue.state), volume, target) !== undefined)
         return undefined;

@@ -276,6 +276,7 @@ test.each([
     isDeleted,
     isDeleted ? undefined : [shop.other],
   ]);
+  expect(shop.pin?.givenUpOn).toEqual(isDeleted ? undefined : [{ nodeId: shop.other }]);
 });
 
 test.each([

@@ -239,7 +239,7 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
   const mountingService = findMountingServiceOutsideStack(deploy, volume);
   if (mountingService !== undefined) {
     throw new DavitError("in_use", `cannot remove volume ${volume.name}: service ${mountingService.name} mounts it`, {
-      hint: "keep the volumes, or remove that service first",
+      hint: "keep the volumes, or remove that service first. If you remove several stacks, name its stack first",
     });
   }
   deploy.changeSet.remove("volume", volume);

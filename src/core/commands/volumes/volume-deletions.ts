@@ -370,6 +370,22 @@ export function keepData(volume: string, nodeId: NodeId, reason: string): (state
   };
 }
 
+/** Like `keepData`, for data that may now differ from what the user gave up. `davit status` names such an old copy. */
+export function keepChangedData(
+  volume: string,
+  nodeId: NodeId,
+  reason: string,
+): (state: State) => CommandOutcome<void> {
+  const withWarning = (change: Change): Change =>
+    change.op === "put" && change.kind === "volumePin"
+      ? { ...change, record: { ...change.record, givenUpOn: [...(change.record.givenUpOn ?? []), { nodeId }] } }
+      : change;
+  return (state) => {
+    const outcome = keepData(volume, nodeId, reason)(state);
+    return { ...outcome, changes: outcome.changes.map(withWarning) };
+  };
+}
+
 function keepRemovedData(
   state: State,
   changeSet: ChangeSet,

@@ -150,7 +150,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     changeSet.addEvent({
       type: "volume.old_copies_removed",
       subject: { kind: "volume", id: volume.id, name: volume.name },
-      message: `old copies of volume ${volume.name} on ${deletingNodeNames.join(", ")} are deleted`,
+      message: `old copies of volume ${volume.name} on ${deletingNodeNames.join(", ")} are marked for deletion`,
     });
     return changeSet.finish(volume);
   };
