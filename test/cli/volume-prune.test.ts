@@ -54,6 +54,21 @@ test("`volume prune` without a name deletes the old copies that moves have left"
   expect(cli.stdout).not.toContain("warning");
 });
 
+test("`volume prune --node` deletes the old copy on that node only, and keeps replaced data", async () => {
+  const { cli, move, importData, prune } = await serveMovedVolume();
+  await move("n3");
+  await importData("shop_data.replaced-1");
+  for (const [args, error] of [
+    [["--node", "n3"], "no volume has an old copy on 'n3'"],
+    [["--node", "n1", "--all"], "cannot be used with --node"],
+  ] as const) {
+    expect(await cli.run("volume", "prune", "shop_data", "--yes", ...args)).not.toBe(0);
+    expect(cli.stderr).toContain(error);
+  }
+  expect(await prune("--node", "n1")).toEqual([]);
+  expect(await prune("shop_data", "--node", "n1")).toEqual(["shop_data on n1"]);
+});
+
 test("`volume prune` without a name keeps an old copy that was written after the move", async () => {
   const { backend, cli, prune } = await serveMovedVolume();
   backend.changedOldCopies = ["shop_data"];

@@ -241,7 +241,12 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   },
 });
 
-type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly force: boolean; readonly yes: boolean };
+type PruneFlags = Omit<RmFlags, "keepData"> & {
+  readonly all: boolean;
+  readonly force: boolean;
+  readonly node?: string;
+  readonly yes: boolean;
+};
 
 /** davit volume prune [VOLUME…] */
 const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
@@ -263,16 +268,31 @@ const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
           "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
         default: false,
       },
+      node: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "delete only the old copies on this node",
+        placeholder: "NODE",
+      },
       yes: { kind: "boolean", brief: "do not ask", default: false },
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
     aliases: { a: "all", y: "yes" },
   },
-  async func({ all, force, yes, detach, timeout }, ...refs) {
+  async func({ all, force, node, yes, detach, timeout }, ...refs) {
+    if (all && node !== undefined)
+      throw new DavitError("invalid_input", "--all deletes whole volumes, so it cannot be used with --node", {
+        hint: "leave out one of them",
+      });
     const client = await this.client();
-    const options = { all, force, names: await resolveNames(this, refs) };
+    const options = { all, force, node, names: await resolveNames(this, refs) };
     const pruneInput = await readPruneInput(this);
+    if (node !== undefined && !pruneInput.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
+      throw new DavitError("not_found", `no volume has an old copy on '${node}'`, {
+        hint: "davit volume ls shows the old copies and the names of their nodes",
+      });
     const selection = selectForPrune(pruneInput, options);
     const { unused, withStaleData, notes } = selection;
     for (const note of notes) printInfo(this, note);
@@ -290,7 +310,7 @@ const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
       });
     const earlier = detach ? [] : await cancelledDeletions(this);
     for (const { id, oldOn = [], keepsOtherCopies } of withStaleData)
-      for (const query of keepsOtherCopies === true ? oldOn.map((node) => ({ node })) : [{}])
+      for (const query of keepsOtherCopies === true ? oldOn.map((name) => ({ node: name })) : [{}])
         await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id, ...query });
     for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
     const names = new Set([...withStaleData, ...unused].map(({ name }) => name));

@@ -29,9 +29,21 @@ type PruneOptions = {
   readonly force: boolean;
   /** The volumes that the user has named. If there are none, all volumes are considered. */
   readonly names: readonly string[];
+  /** If set, only the outdated copies on this node are deleted. */
+  readonly node?: string | undefined;
 };
 
-export function selectForPrune(input: PruneInput, { all, force, names }: PruneOptions): PruneSelection {
+export function selectForPrune(input: PruneInput, options: PruneOptions): PruneSelection {
+  const selection = selectOnAllNodes(input, options);
+  const { node } = options;
+  if (node === undefined) return selection;
+  const withStaleData = selection.withStaleData
+    .filter(({ oldOn }) => oldOn?.includes(node) === true)
+    .map((volume) => ({ ...volume, oldOn: [node], keepsOtherCopies: true as const }));
+  return { ...selection, unused: [], withStaleData };
+}
+
+function selectOnAllNodes(input: PruneInput, { all, force, names }: PruneOptions): PruneSelection {
   const isNamed = ({ name, replaced }: VolumeView): boolean =>
     names.includes(name) || (replaced !== undefined && names.includes(replaced.volume));
   const isConsidered = (volume: VolumeView): boolean => names.length === 0 || isNamed(volume);

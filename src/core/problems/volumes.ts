@@ -195,7 +195,7 @@ function unplacedReplicaProblem(volume: VolumeView): ProblemDetails | undefined 
 function unplacedReplicaRemedy({ name, nodes, tiedTo = [], oldOn }: VolumeView): string {
   if (nodes.length > 1)
     return `Run davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}, which turns the data on the other nodes into old copies, or remove x-davit.copies.`;
-  return `${oldOn === undefined ? "Provide" : `If its old copies have no writes that you need, delete them with davit volume prune ${name}. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
+  return `${oldOn === undefined ? "Provide" : `If its old copies have no writes that you need, delete them with davit volume prune ${name}, or only one with --node NODE. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
 }
 
 function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
