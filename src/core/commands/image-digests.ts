@@ -5,7 +5,7 @@ import { isServerlessFunction } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, withShortDigest, splitDigest } from "../model/image.ts";
 import type { ServiceVersion } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
-import { specHashes } from "../model/spec-hash.ts";
+import { templateHashOf } from "../model/spec-hash.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { canResize } from "../plan/rollout/resize.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -82,7 +82,7 @@ function hasSameTemplate(version: ServiceVersion, spec: ServiceSpec, context: Co
 }
 
 function templateHashWith(spec: ServiceSpec, imageDigest: string | undefined, { hash }: CommandContext): string {
-  const { templateHash } = specHashes(spec, hash);
+  const templateHash = templateHashOf(spec, hash);
   return imageDigest === undefined ? templateHash : hash(`${templateHash}@${imageDigest}`);
 }
 

@@ -11,12 +11,29 @@ export type SpecHashes = {
   readonly templateHash: string;
 };
 
-/** `hash` returns the digest of a text, such as SHA-256 in hex. */
-export function specHashes(spec: ServiceSpec, hash: (text: string) => string): SpecHashes {
+/** Returns the digest of a text, such as SHA-256 in hex. */
+type Hash = (text: string) => string;
+
+/** A deployment asks for a service's hashes about ten times. Specs are immutable, so each is serialised only once. */
+const knownHashes = new WeakMap<object, { readonly hash: Hash; readonly digest: string }>();
+
+export function specHashes(spec: ServiceSpec, hash: Hash): SpecHashes {
   return {
-    hash: hash(canonicalJson({ ...spec, mode: withoutReplicas(spec.mode) })),
-    templateHash: hash(canonicalJson(spec.template)),
+    hash: hashOnce(spec, { ...spec, mode: withoutReplicas(spec.mode) }, hash),
+    templateHash: templateHashOf(spec, hash),
   };
+}
+
+export function templateHashOf({ template }: ServiceSpec, hash: Hash): string {
+  return hashOnce(template, template, hash);
+}
+
+function hashOnce(key: object, value: object, hash: Hash): string {
+  const known = knownHashes.get(key);
+  if (known?.hash === hash) return known.digest;
+  const digest = hash(canonicalJson(value));
+  knownHashes.set(key, { hash, digest });
+  return digest;
 }
 
 function withoutReplicas(mode: ServiceMode): unknown {

@@ -2,7 +2,7 @@
 // container, address and connections. If the engine rejects the change, the task is replaced. Pure.
 
 import { failedAttempts } from "../../facts/tasks.ts";
-import { canonicalJson } from "../../model/canonical.ts";
+import { deepEqual } from "../../model/canonical.ts";
 import type { ResourceAmounts, TaskTemplate } from "../../model/service-spec.ts";
 import { describeMissingResources } from "../../place/node-usage.ts";
 import { reasonToMove } from "../moves.ts";
@@ -15,7 +15,7 @@ import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.t
  * remove it.
  */
 export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
-  if (canonicalJson({ ...before, resources: {} }) !== canonicalJson({ ...after, resources: {} })) return false;
+  if (!deepEqual({ ...before, resources: {} }, { ...after, resources: {} })) return false;
   const [from, to] = [before.resources, after.resources];
   const { cpuPeriodUs, cpuQuotaUs } = after.container.runtime;
   const hasNoCpuQuota = cpuPeriodUs === undefined && cpuQuotaUs === undefined;
@@ -25,7 +25,7 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
     keepsLimit(from.limits.cpus, to.limits.cpus) &&
     keepsLimit(from.limits.memoryBytes, to.limits.memoryBytes) &&
     keepsLimit(from.reservations.memoryBytes, to.reservations.memoryBytes) &&
-    canonicalJson(from.reservations.generic) === canonicalJson(to.reservations.generic)
+    deepEqual(from.reservations.generic, to.reservations.generic)
   );
 }
 
