@@ -33,6 +33,7 @@ import {
   volumeViolations,
 } from "./missing-grants.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
+import { affectsVolumeData, checkVolumeOwnersAreKnown } from "./restored-volumes.ts";
 import { StackScope } from "./stack-scope.ts";
 
 /** A confined token's name, and the name or pattern of its stacks. */
@@ -68,6 +69,7 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     applyChanges(after, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
     for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, change);
+    if (outcome.changes.some(affectsVolumeData)) checkVolumeOwnersAreKnown(before);
     const warnings = [...changesByStack].flatMap(([stack, changes]) => {
       if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
@@ -96,6 +98,7 @@ export function checkTaskAccess(confinement: Confinement, state: State, task: Ta
 export function checkVolumeAccess(confinement: Confinement, state: State, volume: Volume): void {
   const scope = scopeOf(confinement, state, volume.stack);
   throwIfAny(confinement, state, scope, [...stackViolations(state, scope), ...volumeViolations(scope, volume)]);
+  checkVolumeOwnersAreKnown(state);
 }
 
 /** Throws `forbidden` unless the token may read the volume's backups. */

@@ -135,7 +135,7 @@ function visibleCertificate(certificate: Certificate, filter: TextFilter): Certi
 }
 
 function visibleCluster(cluster: Cluster, pattern: string): Cluster {
-  const { id, name, createdAtMs, addressPool, logRetention } = cluster;
+  const { id, name, createdAtMs, addressPool, logRetention, nodesUnreportedSinceRestore } = cluster;
   const stackGrants = visibleGrants(cluster, pattern);
   const limits = (cluster.limits ?? []).filter(({ stack }) => stack === undefined || patternsOverlap(pattern, stack));
   const namedConfigs = (cluster.namedConfigs ?? []).filter(({ stack }) => matchesStack(pattern, stack));
@@ -148,6 +148,7 @@ function visibleCluster(cluster: Cluster, pattern: string): Cluster {
     limits,
     namedConfigs,
     ...(logRetention && { logRetention }),
+    ...(nodesUnreportedSinceRestore && { nodesUnreportedSinceRestore }),
   };
 }
 

@@ -27,7 +27,7 @@ import {
   removeLostReplacedVolumes,
 } from "./record-volumes.ts";
 import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
-import { disownReusedVolumes } from "./reused-volumes.ts";
+import { disownReusedVolumes, withoutReusedHistories } from "./reused-volumes.ts";
 
 export function reconcileInventories(
   state: State,
@@ -100,11 +100,13 @@ function blocksAllVolumes({ id, edge, confirmedDeadAtMs }: Node, deadInBackupNod
 
 /** `newlyReportedNodes` have listed their volumes for the first time since a restore, or since they were taken over. */
 function reconcilePins(
-  context: PinReconcileContext,
+  recorded: PinReconcileContext,
   newlyReportedNodes: readonly Node[],
   isAfterRestore: boolean,
 ): void {
-  const { state, inventories } = context;
+  const { inventories } = recorded;
+  const state = isAfterRestore ? withoutReusedHistories(recorded.state, inventories) : recorded.state;
+  const context = { ...recorded, state };
   for (const volume of state.volume.values()) {
     // The volume may have been deployed before the host with its data joined.
     const isFound =

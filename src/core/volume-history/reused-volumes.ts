@@ -20,10 +20,10 @@ export function disownReusedVolumes(
 ): readonly MissingService[] {
   return [...state.volume.values()].flatMap((volume) => {
     const { id, name, stack, backup: _backup, index: _index, ...settings } = volume;
-    const otherService = otherStacksServiceOf(state, inventories, volume);
-    if (stack === undefined || otherService === undefined) return [];
+    if (stack === undefined || !hasOtherStacksData(state, inventories, volume)) return [];
     changeSet.replace("volume", volume, { ...settings, id, name, isUnclaimed: true });
-    const description = `${name} was deleted after the backup, and now has the data of ${otherService}`;
+    // A confined token reads this text, so it must not name the other stack.
+    const description = `${name} was deleted after the backup, and now has the data of another stack`;
     changeSet.addEvent({
       type: "volume.other_data_found",
       subject: { kind: "volume", id, name },
@@ -38,15 +38,30 @@ export function disownReusedVolumes(
   });
 }
 
-/** Returns the last service of data that does not descend from the recorded data, unless the volume's stack has used it. */
-function otherStacksServiceOf(state: State, inventories: Inventories, volume: Volume): string | undefined {
+/**
+ * Returns the state without the recorded histories of such volumes. The data would otherwise be marked as their
+ * successor, and pass for the stack's own in another restore.
+ */
+export function withoutReusedHistories(state: State, inventories: Inventories): State {
+  const volumePin = new Map(state.volumePin);
+  for (const volume of state.volume.values()) {
+    const pin = volumePin.get(volume.id);
+    if (pin === undefined || volume.stack === undefined || !hasOtherStacksData(state, inventories, volume)) continue;
+    const { lineage: _lineage, reportedData: _reportedData, movedFrom: _movedFrom, ...rest } = pin;
+    volumePin.set(volume.id, rest);
+  }
+  return { ...state, volumePin };
+}
+
+/** Whether the data does not descend from the recorded data, and only services of other stacks have used it. */
+function hasOtherStacksData(state: State, inventories: Inventories, volume: Volume): boolean {
   const generation = state.volumePin.get(volume.id)?.lineage?.generation;
-  if (generation === undefined || volume.external) return undefined;
+  if (generation === undefined || volume.external) return false;
   const histories = copiesOf(inventories, volume.name).flatMap(({ history }) => history ?? []);
-  if (histories.some(({ lineage }) => includesGeneration(lineage, generation))) return undefined;
+  if (histories.some(({ lineage }) => includesGeneration(lineage, generation))) return false;
   const services = histories.flatMap(({ lastStarts = [] }) => lastStarts.map(({ service }) => service));
   const isOfStack = (name: string): boolean =>
     (state.service.values().find((service) => service.name === name)?.stack ?? name.slice(0, name.lastIndexOf("_"))) ===
     volume.stack;
-  return services.some(isOfStack) ? undefined : services[0];
+  return services.length > 0 && !services.some(isOfStack);
 }

@@ -100,10 +100,28 @@ test.each([
     const { hold, stack } = cluster.view();
     expect([hold?.reason, stack, startableVolumes(cluster)]).toEqual(
       isReused
-        ? [expect.stringContaining("now has the data of blog_db"), undefined, []]
+        ? [expect.stringContaining("now has the data of another stack"), undefined, []]
         : [undefined, "shop", ["data"]],
     );
     cluster.shop.run(removeStack({ name: "shop", volumes: true }));
     expect(cluster.shop.world.state.volumeDeletion.has("data")).toBe(!isReused);
   },
 );
+
+test("an unused volume whose name another stack has reused loses its owner in a second restore of the same backup too", async () => {
+  const cluster = new HistoryCluster();
+  await cluster.write("a");
+  cluster.shop.run(removeStack({ name: "shop", volumes: false }));
+  await cluster.wait();
+  const backup = cluster.backUp();
+  const disk = cluster.disk("n1");
+  disk.entries.delete("data");
+  disk.put("data", ["later"]);
+  await disk.store.admitTask([{ ...VOLUME, name: "data" }], "blog_db");
+  await cluster.clock.advance(0);
+  for (const restore of [1, 2]) {
+    await cluster.restore(backup);
+    await cluster.wait();
+    expect([restore, cluster.view().stack, cluster.view().nodes]).toEqual([restore, undefined, ["n1"]]);
+  }
+});
