@@ -54,6 +54,25 @@ export function guardTokenContent<Result>(command: Command<Result>): Command<Res
   };
 }
 
+/**
+ * Returns the volumes whose backup commands come from a confined token, and would run in a service that has gained a
+ * setting without a grant. A restore of the coordinator can bring together old commands and a newer service.
+ */
+export function volumesWithExposedCommands(before: State, after: State): readonly Volume[] {
+  const grantsIn = (state: State, name: string): readonly string[] =>
+    [...state.service.values()]
+      .filter((service) => service.name === name)
+      .flatMap((service) => grantsFor(outsideSettingsOf(state, new StackScope(state, service.stack ?? ""), service)));
+  return [...after.volume.values()].filter((volume) => {
+    if (volume.hasCommandsFromConfinedToken !== true) return false;
+    const earlierServices = backupHooksOf(before, volume).services;
+    return backupHooksOf(after, volume).services.some((name) => {
+      const earlierGrants = earlierServices.includes(name) ? grantsIn(before, name) : [];
+      return grantsIn(after, name).some((grant) => !earlierGrants.includes(grant));
+    });
+  });
+}
+
 function changedStacks(change: Change): readonly (string | undefined)[] {
   return change.op === "put" && (change.kind === "service" || change.kind === "volume") ? [change.record.stack] : [];
 }

@@ -5,6 +5,7 @@
 import { stateRank } from "../assignments/merge-status.ts";
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { volumesWithExposedCommands } from "../confinement/token-content.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
@@ -64,6 +65,7 @@ export function adoptRunningTasks(backup: State, reports: NodeReports, context: 
   disownReusedNames(draft, backup, reports);
   for (const service of servicesWithLostAccess(backup, draft.state, reports))
     stopService(draft, service, "its confined stack may no longer own a volume, network or secret that it uses");
+  stopBackupsWithExposedCommands(draft, backup);
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
   cancelExpiries(draft);
@@ -158,6 +160,19 @@ function stopService(draft: AdoptionBuilder, service: Service, reason: string): 
   const record = { ...withoutIdleReplicas(service), ...halt, index: service.index + 1 };
   draft.apply({ op: "put", kind: "service", record });
   draft.addNote(`${service.name} is ${service.job === undefined ? "stopped" : "suspended"}, because ${reason}`);
+}
+
+/** The backups stop as a whole, because one without its `before` command could be useless and still count as good. */
+function stopBackupsWithExposedCommands(draft: AdoptionBuilder, backup: State): void {
+  for (const volume of volumesWithExposedCommands(backup, draft.state)) {
+    const { backup: _settings, hasCommandsFromConfinedToken: _origin, ...record } = volume;
+    draft.apply({ op: "put", kind: "volume", record });
+    const { run, ...status } = draft.state.volumeBackup.get(volume.id) ?? { id: volume.id };
+    if (run !== undefined) draft.apply({ op: "put", kind: "volumeBackup", record: status });
+    draft.addNote(
+      `${volume.name} is not backed up until you deploy its stack: a confined token has set its backup commands, and its service has since got a setting for which the stack has no grant`,
+    );
+  }
 }
 
 /** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */

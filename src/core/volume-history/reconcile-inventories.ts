@@ -27,7 +27,7 @@ import {
   removeLostReplacedVolumes,
 } from "./record-volumes.ts";
 import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
-import { disownReusedVolumes, withoutReusedHistories } from "./reused-volumes.ts";
+import { disownReusedVolumes, findReusedVolumes, withReusedVolumesForgotten } from "./reused-volumes.ts";
 
 export function reconcileInventories(
   state: State,
@@ -68,26 +68,39 @@ export function reconcileInventories(
     ...(isAfterRestore ? nodesWithoutInventory.map(unreportedHostOf) : []),
   ];
   const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
-  const reused = isAfterRestore ? disownReusedVolumes(state, inventories, changeSet) : [];
+  const reused = isAfterRestore ? findReusedVolumes(state, inventories) : [];
+  const holds = disownReusedVolumes(state, reused, changeSet);
   putCluster({
     ...cluster,
-    ...(isAfterRestore && withStackChanges(state, inventories, cluster.restore, reused)),
+    ...(isAfterRestore && withStackChanges(state, inventories, cluster.restore, holds)),
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
   if (isAfterRestore)
     for (const change of stopOutdatedTasks(state, inventories, cluster.restore, nowMs)) changeSet.addChange(change);
-  const context = { state, inventories, changeSet, nowMs, newId, unreportedHosts: stillUnreported };
-  for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reconcileReplica(context, replica);
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
+  const context = { inventories, changeSet, nowMs, newId, unreportedHosts: stillUnreported };
+  reconcileRecords(
+    { ...context, state: withReusedVolumesForgotten(state, reused) },
+    newlyReportedNodes,
+    isAfterRestore,
+  );
+  return changeSet.finish(undefined);
+}
+
+function reconcileRecords(
+  context: PinReconcileContext,
+  newlyReportedNodes: readonly Node[],
+  isAfterRestore: boolean,
+): void {
+  for (const replica of context.state.volumeReplica.values()) if (!isAfterRestore) reconcileReplica(context, replica);
   reconcilePins(context, newlyReportedNodes, isAfterRestore);
   recordNewerBackups(context, newlyReportedNodes);
   markDataFromBeforePreviews(context);
   recordReplacedVolumes(context);
   removeLostReplacedVolumes(context);
-  return changeSet.finish(undefined);
 }
 
 /**
@@ -100,13 +113,11 @@ function blocksAllVolumes({ id, edge, confirmedDeadAtMs }: Node, deadInBackupNod
 
 /** `newlyReportedNodes` have listed their volumes for the first time since a restore, or since they were taken over. */
 function reconcilePins(
-  recorded: PinReconcileContext,
+  context: PinReconcileContext,
   newlyReportedNodes: readonly Node[],
   isAfterRestore: boolean,
 ): void {
-  const { inventories } = recorded;
-  const state = isAfterRestore ? withoutReusedHistories(recorded.state, inventories) : recorded.state;
-  const context = { ...recorded, state };
+  const { state, inventories } = context;
   for (const volume of state.volume.values()) {
     // The volume may have been deployed before the host with its data joined.
     const isFound =

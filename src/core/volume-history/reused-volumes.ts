@@ -3,27 +3,45 @@
 
 import type { ChangeSet } from "../commands/change-set.ts";
 import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { fitsOneStack } from "../confinement/stack-scope.ts";
+import { hasConfinedWriter } from "../facts/confined-stacks.ts";
+import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { includesGeneration } from "../model/data-history.ts";
 import type { Volume } from "../model/records.ts";
 import type { MissingService } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "./inventory.ts";
 
+/** Returns such volumes. The volumes of a service's replicas count together with their template. */
+export function findReusedVolumes(state: State, inventories: Inventories): readonly Volume[] {
+  const volumes = [...state.volume.values()].filter(
+    ({ stack, external, originalName }) => stack !== undefined && !external && originalName === undefined,
+  );
+  const storedNames = new Set([...inventories.values()].flatMap((inventory) => [...(inventory?.keys() ?? [])]));
+  const dataNamesOf = ({ name, perReplica }: Volume): readonly string[] =>
+    perReplica === true ? [...storedNames].filter((stored) => stored.replace(/\.\d+$/, "") === name) : [name];
+  const reusedNames = new Set(
+    volumes
+      .filter((volume) => dataNamesOf(volume).some((name) => hasOtherStacksData(state, inventories, volume, name)))
+      .map(declaredVolumeName),
+  );
+  return volumes.filter((volume) => reusedNames.has(declaredVolumeName(volume)));
+}
+
 /**
- * Takes such volumes away from their stacks, together with their backup settings. Returns the entries that put them on
+ * Takes the volumes away from their stacks, together with their backup settings. Returns the entries that put them on
  * hold until their services are deployed again or removed.
  */
 export function disownReusedVolumes(
   state: State,
-  inventories: Inventories,
+  volumes: readonly Volume[],
   changeSet: ChangeSet,
 ): readonly MissingService[] {
-  return [...state.volume.values()].flatMap((volume) => {
-    const { id, name, stack, backup: _backup, index: _index, ...settings } = volume;
-    if (stack === undefined || !hasOtherStacksData(state, inventories, volume)) return [];
-    changeSet.replace("volume", volume, { ...settings, id, name, isUnclaimed: true });
+  return volumes.flatMap((volume) => {
+    const { id, name, stack = "" } = volume;
+    changeSet.replace("volume", volume, withoutOwner(volume));
     // A confined token reads this text, so it must not name the other stack.
-    const description = `${name} was deleted after the backup, and now has the data of another stack`;
+    const description = `${name} was deleted after the backup, and may now have the data of another stack`;
     changeSet.addEvent({
       type: "volume.other_data_found",
       subject: { kind: "volume", id, name },
@@ -39,29 +57,45 @@ export function disownReusedVolumes(
 }
 
 /**
- * Returns the state without the recorded histories of such volumes. The data would otherwise be marked as their
- * successor, and pass for the stack's own in another restore.
+ * Returns the state in which the volumes have no owner and no recorded history. Their replaced data would otherwise go
+ * to the former owner. And their data would be marked as the successor of the recorded data, and so pass for the former
+ * owner's in another restore.
  */
-export function withoutReusedHistories(state: State, inventories: Inventories): State {
-  const volumePin = new Map(state.volumePin);
-  for (const volume of state.volume.values()) {
-    const pin = volumePin.get(volume.id);
-    if (pin === undefined || volume.stack === undefined || !hasOtherStacksData(state, inventories, volume)) continue;
+export function withReusedVolumesForgotten(state: State, volumes: readonly Volume[]): State {
+  if (volumes.length === 0) return state;
+  const [volume, volumePin] = [new Map(state.volume), new Map(state.volumePin)];
+  for (const reused of volumes) {
+    volume.set(reused.id, withoutOwner(reused));
+    const pin = volumePin.get(reused.id);
+    if (pin === undefined) continue;
     const { lineage: _lineage, reportedData: _reportedData, movedFrom: _movedFrom, ...rest } = pin;
-    volumePin.set(volume.id, rest);
+    volumePin.set(reused.id, rest);
   }
-  return { ...state, volumePin };
+  return { ...state, volume, volumePin };
 }
 
-/** Whether the data does not descend from the recorded data, and only services of other stacks have used it. */
-function hasOtherStacksData(state: State, inventories: Inventories, volume: Volume): boolean {
-  const generation = state.volumePin.get(volume.id)?.lineage?.generation;
-  if (generation === undefined || volume.external) return false;
-  const histories = copiesOf(inventories, volume.name).flatMap(({ history }) => history ?? []);
-  if (histories.some(({ lineage }) => includesGeneration(lineage, generation))) return false;
-  const services = histories.flatMap(({ lastStarts = [] }) => lastStarts.map(({ service }) => service));
-  const isOfStack = (name: string): boolean =>
-    (state.service.values().find((service) => service.name === name)?.stack ?? name.slice(0, name.lastIndexOf("_"))) ===
-    volume.stack;
-  return services.length > 0 && !services.some(isOfStack);
+function withoutOwner({ stack: _stack, backup: _backup, ...settings }: Volume): Volume {
+  return { ...settings, isUnclaimed: true };
+}
+
+/**
+ * Whether the data under `name` does not descend from the recorded data, and no service of the volume's stack has used it.
+ * If no service at all has, as after an import, only a confined stack loses it, and only if another stack could have that name.
+ */
+function hasOtherStacksData(state: State, inventories: Inventories, volume: Volume, name: string): boolean {
+  const histories = copiesOf(inventories, name).flatMap(({ history }) => history ?? []);
+  const record = name === volume.name ? volume : state.volume.values().find((other) => other.name === name);
+  const generation = state.volumePin.get(record?.id ?? "")?.lineage?.generation;
+  if (histories.length === 0) return false;
+  if (generation !== undefined && histories.some(({ lineage }) => includesGeneration(lineage, generation)))
+    return false;
+  const isOwnUser = (user: string): boolean => {
+    const service = state.service.values().find((other) => other.name === user);
+    if (service === undefined) return user.slice(0, user.lastIndexOf("_")) === volume.stack;
+    // Without a recorded history, the first user may be a service of another stack that shares the volume.
+    return service.stack === volume.stack || (generation === undefined && mountsVolume(state, service, volume));
+  };
+  const users = histories.flatMap(({ lastStarts = [] }) => lastStarts.map(({ service }) => service));
+  if (users.length > 0) return !users.some(isOwnUser);
+  return hasConfinedWriter(state, volume.stack) && !fitsOneStack(name);
 }

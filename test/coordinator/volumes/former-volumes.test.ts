@@ -100,7 +100,7 @@ test.each([
     const { hold, stack } = cluster.view();
     expect([hold?.reason, stack, startableVolumes(cluster)]).toEqual(
       isReused
-        ? [expect.stringContaining("now has the data of another stack"), undefined, []]
+        ? [expect.stringContaining("now have the data of another stack"), undefined, []]
         : [undefined, "shop", ["data"]],
     );
     cluster.shop.run(removeStack({ name: "shop", volumes: true }));

@@ -1,0 +1,79 @@
+// Tests that a restore of the coordinator gives a confined token neither another stack's data nor a way onto a host.
+
+import { expect, test } from "vitest";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
+import { applyChanges, copyState } from "../../../src/core/model/world.ts";
+import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
+import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
+import type { WorldModel } from "../../fakes/world-model.ts";
+import { apply, clusterOf as modelOf, restore } from "./restored-world.ts";
+
+function withStack(service: ServiceSpec, isConfined = true): WorldModel {
+  const world = modelOf(1);
+  if (isConfined)
+    world.state.userToken.set("ci", { id: "ci", stack: "shop", role: "deployer", confined: true } as never);
+  apply(world, deployStack(stackOf("shop", [service])));
+  return world;
+}
+
+/** A Docker volume with data of `volume` that `users` have started with. */
+function stored(name: string, users: readonly string[], volume = name) {
+  const lastStarts = users.map((service) => ({ service, atMs: 1 }));
+  const lineage = { generation: name, supersedes: [] };
+  return { name, labels: {}, history: { volume, dataId: name, lineage, role: "primary", lastStarts } } as const;
+}
+
+/** Lets the node report these volumes to a restored coordinator. Returns the volumes that the stack shop has then. */
+function ownedAfter({ state, nowMs }: WorldModel, ...volumes: readonly ReturnType<typeof stored>[]): string[] {
+  applyChanges(state, blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] }).changes);
+  const inventories = new Map([[asId<"node">("n1"), new Map(volumes.map((volume) => [volume.name, volume]))]]);
+  applyChanges(state, reconcileInventories(state, inventories, commandContext(nowMs)).changes);
+  return [...state.volume.values()].filter(({ stack }) => stack === "shop").map(({ name }) => name);
+}
+
+const idle = (volume: string) => serviceOf("shop", "db", { replicas: 0, volume });
+
+test.each([
+  ["loses it if another stack has used it", "shop_a_data", ["shop_a_db"], true, false],
+  ["keeps it if its own service has used it", "shop_a_data", ["shop_a_db", "shop_db"], true, true],
+  ["loses imported data under a name that fits another stack", "shop_a_data", [], true, false],
+  ["keeps imported data under a name that fits only itself", "shop_data", [], true, true],
+  ["keeps imported data if it has no confined token", "shop_a_data", [], false, true],
+])("a restored stack whose volume had no data in the backup %s", (_title, name, users, isConfined, keeps) => {
+  const replaced = `${name}.replaced-1`;
+  const owned = ownedAfter(withStack(idle(name), isConfined), stored(name, users), stored(replaced, users, name));
+  expect(owned).toEqual(keeps ? [name, replaced] : []);
+});
+
+test("a restored stack loses all volumes of its replicas, and their template, if another stack has used one", () => {
+  const service = withPerReplicaVolumes(serviceOf("shop", "db", { replicas: 2, volume: "shop_a_data" }));
+  expect(ownedAfter(withStack(service), stored("shop_a_data.1", ["shop_db"]))).toHaveLength(3);
+  expect(ownedAfter(withStack(service), stored("shop_a_data.7", ["shop_a_db"]))).toEqual([]);
+});
+
+test.each([true, false])(
+  "a restore ends backups with a token's commands only if the service has since got a folder of the host (%s)",
+  (hasBind) => {
+    const service = serviceOf("shop", "db", { replicas: 1, volume: "shop_data" });
+    const now = withStack(service);
+    const backup = copyState(now.state);
+    for (const volume of backup.volume.values())
+      backup.volume.set(volume.id, {
+        ...volume,
+        backup: { repository: "/b", before: ["cat", "/host/file"] },
+        hasCommandsFromConfinedToken: true,
+      } as never);
+    const { container } = service.template;
+    const bind = { kind: "bind", source: "/srv", target: "/host", readOnly: false } as const;
+    const changed = { ...container, image: "db:2", mounts: [...container.mounts, ...(hasBind ? [bind] : [])] };
+    apply(now, deployStack(stackOf("shop", [{ ...service, template: { ...service.template, container: changed } }])));
+    now.run(60_000);
+    const { world, notes } = restore(now, backup);
+    expect([...world.state.volume.values()].map((volume) => volume.backup === undefined)).toEqual([hasBind]);
+    expect(notes.join().includes("shop_data is not backed up until you deploy")).toBe(hasBind);
+  },
+);
