@@ -7,6 +7,7 @@ import { ChangeSet } from "../commands/change-set.ts";
 import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import { fitsOneStack } from "../confinement/stack-scope.ts";
+import { deepEqual } from "../model/canonical.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/service-spec.ts";
@@ -39,7 +40,9 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
   for (const { assignment, slot, nodeIds } of usageByVolume.values()) {
     const volume = volumeNamed(draft, assignment.name);
     const record =
-      volume ?? createVolumeRecord(draft, service, assignment, service.mode.kind === "replicated" ? slot : 0);
+      volume === undefined
+        ? createVolumeRecord(draft, service, assignment, service.mode.kind === "replicated" ? slot : 0)
+        : adoptDriver(draft, volume, assignment);
     if (isNodeLocalVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
   }
   for (const { node, assignment } of tasks)
@@ -50,6 +53,26 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
       const next = withHistoryNode(isShared ? pin : withNewerLineage(pin, volume), volume, node.id);
       if (next !== pin) draft.apply(putPin(next));
     }
+}
+
+/**
+ * Takes the driver settings from a task if the volume was created again with other ones. They may mount a folder of the
+ * node, which a confined token must reach neither in the container nor through the earlier volume's backups.
+ */
+function adoptDriver(
+  draft: AdoptionBuilder,
+  volume: Volume,
+  { driver, driverOpts, external }: VolumeAssignment,
+): Volume {
+  if (external || (driver === volume.driver && deepEqual(driverOpts, volume.driverOpts))) return volume;
+  const { backup, copy: _copy, hasCommandsFromConfinedToken: _origin, ...rest } = volume;
+  const record = { ...rest, driver, driverOpts };
+  draft.apply({ op: "put", kind: "volume", record });
+  for (const kind of ["volumeBackup", "volumeReplica"] as const)
+    if (draft.state[kind].has(volume.id)) draft.apply({ op: "delete", kind, id: volume.id });
+  const consequence = backup === undefined ? "" : ". It is not backed up until you deploy its stack";
+  draft.addNote(`${volume.name} was created again with other driver settings after the backup was made${consequence}`);
+  return record;
 }
 
 /**

@@ -1,14 +1,15 @@
 // Tests that a restore of the coordinator gives a confined token neither another stack's data nor a way onto a host.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { checkTaskAccess } from "../../../src/core/confinement/confine.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState } from "../../../src/core/model/world.ts";
 import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
+import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 import { apply, clusterOf as modelOf, restore } from "./restored-world.ts";
 
@@ -77,3 +78,22 @@ test.each([true, false])(
     expect(notes.join().includes("shop_data is not backed up until you deploy")).toBe(hasBind);
   },
 );
+
+test("after a restore, a token cannot open a container whose volume was created again as a folder of the host", () => {
+  const service = serviceOf("shop", "db", { replicas: 1, volume: "shop_data" });
+  const now = withStack(service);
+  const backup = copyState(now.state);
+  apply(now, removeStack({ name: "shop", volumes: true }));
+  now.run(60_000);
+  now.state.volumeDeletion.clear();
+  const driverOpts = { type: "none", o: "bind", device: "/srv" };
+  apply(
+    now,
+    deployStack({ ...stackOf("shop", [service]), volumes: [{ ...volumeOf("shop", "shop_data"), driverOpts }] }),
+  );
+  now.run(60_000);
+  const { world, notes } = restore(now, backup);
+  const task = [...world.state.task.values()].find(({ desired }) => desired === "running") ?? expect.fail("no task");
+  expect(() => checkTaskAccess({ token: "ci", pattern: "shop" }, world.state, task)).toThrow("driver_opts");
+  expect(notes.join()).toContain("shop_data was created again with other driver settings");
+});
