@@ -7,6 +7,7 @@ import { runsBothVersions, isPausedByFailure, phaseOf, policyOf, formatRoundedDu
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
+import { volumeNames } from "../place/placement-request.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
 import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
@@ -241,7 +242,18 @@ function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: E
     const version = needsLastGoodVersion ? view.fallbackVersion(service, rollout)?.version : previousVersion;
     return isStored(version) ? version : service.version;
   }
-  return phaseOf(rollout) === "updating" && isStored(previousVersion) ? previousVersion : service.version;
+  if (phaseOf(rollout) !== "updating" || !isStored(previousVersion)) return service.version;
+  return mountsFormerVolume(snapshot, predecessor) ? service.version : previousVersion;
+}
+
+/**
+ * Whether the task mounts a volume that the service's current version has left. Its slot does not get another task of its
+ * version, because that data can be outdated, as after a restore of the coordinator.
+ */
+function mountsFormerVolume({ version }: ServiceSnapshot, task: EvaluatedTask | undefined): boolean {
+  if (task === undefined) return false;
+  const names = volumeNames(version.spec.template, task.record.slot);
+  return task.record.volumes.some((name) => !names.includes(name));
 }
 
 /** Returns the most recent consecutive failed tasks of this version. */

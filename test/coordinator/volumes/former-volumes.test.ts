@@ -56,6 +56,17 @@ test("the deployment that ends the hold does not let the waiting task start on t
   expect(startableVolumes(cluster)).toEqual(["other"]);
 });
 
+test("the update that ends the hold does not replace the backup's ended task by one with the former volume", async () => {
+  const cluster = await restored("other", true);
+  const { world } = cluster.shop;
+  for (const id of world.state.task.keys()) world.status(id, { state: "shutdown", exhausted: true });
+  await cluster.wait();
+  cluster.shop.run(deploymentWith("other"));
+  const created: string[] = [];
+  world.planUntilIdle((step) => void (step.kind === "create" && created.push(...step.task.volumes)));
+  expect(created).toEqual(["other"]);
+});
+
 test("the removal that ends the hold does not let the waiting task start either", async () => {
   const cluster = await restored("other", true);
   cluster.shop.run(removeStack({ name: "shop", volumes: false }));
