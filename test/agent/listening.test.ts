@@ -32,13 +32,14 @@ describe("the kernel's socket tables", () => {
     expect(parseListeners(`${HEAD}\n${line}\n`, "tcp")).toEqual([{ port: "80/tcp", address: "127.0.0.1", inode: "9" }]);
   });
 
-  test("the agent reports its host's listening sockets with their processes, except for davit's own ports", () => {
+  test("the agent reports its host's listening sockets with their processes, except for davit's own ports", async () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     try {
       const own = { protocol: "tcp", port: server.port, address: "127.0.0.1" };
-      const found = new ListenerReader().read(new Set()).find(({ port }) => port === server.port);
-      expect(found).toMatchObject(own);
-      expect(found?.process).toContain(`(pid ${process.pid})`);
+      // A process that another test is starting has this socket too, until it runs its program.
+      await expect
+        .poll(() => new ListenerReader().read(new Set()).find(({ port }) => port === server.port), { timeout: 20_000 })
+        .toMatchObject({ ...own, process: expect.stringContaining(`(pid ${process.pid})`) });
       const others = new ListenerReader().read(new Set([`${server.port}/tcp`]));
       expect(others.some(({ port }) => port === server.port)).toBe(false);
     } finally {
