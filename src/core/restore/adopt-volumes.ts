@@ -18,6 +18,8 @@ import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
 import { confinedStacksOf, majorityRoutes, type NodeReports, type ReportedTask } from "./reports.ts";
 
+type DriverSettings = Pick<Volume, "driver" | "driverOpts">;
+
 /**
  * Creates any missing records for the volumes that a service's running tasks mount, and records which nodes hold their
  * data.
@@ -64,7 +66,7 @@ function adoptDriver(
   volume: Volume,
   { driver, driverOpts, external }: VolumeAssignment,
 ): Volume {
-  if (external || (driver === volume.driver && deepEqual(driverOpts, volume.driverOpts))) return volume;
+  if (external || hasSameDriver(volume, { driver, driverOpts })) return volume;
   const { backup, copy: _copy, hasCommandsFromConfinedToken: _origin, ...rest } = volume;
   const record = { ...rest, driver, driverOpts };
   draft.apply({ op: "put", kind: "volume", record });
@@ -73,6 +75,10 @@ function adoptDriver(
   const consequence = backup === undefined ? "" : ". It is not backed up until you deploy its stack";
   draft.addNote(`${volume.name} was created again with other driver settings after the backup was made${consequence}`);
   return record;
+}
+
+export function hasSameDriver(first: DriverSettings, second: DriverSettings): boolean {
+  return first.driver === second.driver && deepEqual(first.driverOpts, second.driverOpts);
 }
 
 /**

@@ -5,6 +5,7 @@
 import { stateRank } from "../assignments/merge-status.ts";
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { mountsVolume } from "../commands/volumes/volume-users.ts";
 import { volumesWithExposedCommands } from "../confinement/token-content.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
@@ -17,7 +18,7 @@ import { deleteTaskRecords } from "../plan/step.ts";
 import { ADD_AGAIN_WARNING, addAgainCommand } from "./add-again.ts";
 import { adoptNetworkOwners } from "./adopt-networks.ts";
 import { adoptService } from "./adopt-service.ts";
-import { disownSharedVolumes } from "./adopt-volumes.ts";
+import { disownSharedVolumes, hasSameDriver } from "./adopt-volumes.ts";
 import { type AdoptionContext, AdoptionBuilder } from "./draft.ts";
 import { releaseReusedAddresses } from "./release-addresses.ts";
 import {
@@ -59,6 +60,7 @@ export function adoptRunningTasks(backup: State, reports: NodeReports, context: 
   resetAttempts(draft, reports);
   stopSupersededServices(draft, backup, tasksOnNodes);
   stopServicesOnFormerVolumes(draft, backup, reports);
+  stopServicesOnOtherDrivers(draft, backup, tasksOnNodes);
   adoptNetworkOwners(draft, routes);
   disownSharedVolumes(draft, backup, reports);
   releaseReusedAddresses(draft, reports, routes);
@@ -152,6 +154,24 @@ function stopServicesOnFormerVolumes(draft: AdoptionBuilder, backup: State, repo
     const formerName = names.find((name) => !volumes.some((volume) => volume.name === name));
     if (formerName !== undefined && !isJobMode(service.mode))
       stopService(draft, service, `its newest version does not mount ${formerName}. Deploy the stack again`);
+  }
+}
+
+/**
+ * Stops the services without running tasks whose volume was created again with other driver settings. They were not
+ * deployed for that storage, which may be a folder of the node.
+ */
+function stopServicesOnOtherDrivers(
+  draft: AdoptionBuilder,
+  backup: State,
+  reportedTasks: readonly ReportedTask[],
+): void {
+  const runningIds = new Set(reportedTasks.map(({ assignment }) => assignment.serviceId));
+  for (const volume of backup.volume.values()) {
+    if (hasSameDriver(volume, draft.state.volume.get(volume.id) ?? volume)) continue;
+    for (const service of draft.state.service.values())
+      if (!runningIds.has(service.id) && service.stopped !== true && mountsVolume(draft.state, service, volume))
+        stopService(draft, service, `${volume.name} has other driver settings now. Deploy the stack again`);
   }
 }
 

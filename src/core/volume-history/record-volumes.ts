@@ -16,6 +16,7 @@ import { parseStagingName } from "../model/staging-volume.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { copiesOf, isMissingOnNode } from "./inventory.ts";
 import type { PinReconcileContext } from "./reconcile-pin.ts";
+import { findReusedVolumes } from "./reused-volumes.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
@@ -75,7 +76,10 @@ export function recordUnknownVolumes(context: PinReconcileContext, nodes: readon
  */
 export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly Node[]): void {
   const { state, inventories, changeSet } = context;
-  for (const volume of [...state.volume.values(), ...recordUnknownVolumes(context, nodes)]) {
+  // With a pin, another stack's data would pass for the recorded data when the last node answers.
+  const reused = new Set(findReusedVolumes(state, inventories));
+  const ownVolumes = [...state.volume.values()].filter((volume) => !reused.has(volume));
+  for (const volume of [...ownVolumes, ...recordUnknownVolumes(context, nodes)]) {
     const { id, name } = volume;
     if (state.volumePin.has(id) || state.volumeDeletion.has(name) || !tracksDataHistory(volume)) continue;
     const { nodeId, history } = copiesOf(inventories, name).find((copy) => copy.history?.role === "primary") ?? {};

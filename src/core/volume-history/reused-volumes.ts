@@ -84,7 +84,10 @@ function withoutOwner({ stack: _stack, backup: _backup, ...settings }: Volume): 
  */
 function hasOtherStacksData(state: State, inventories: Inventories, volume: Volume, name: string): boolean {
   const histories = copiesOf(inventories, name).flatMap(({ history }) => history ?? []);
-  const record = name === volume.name ? volume : state.volume.values().find((other) => other.name === name);
+  const record =
+    name === volume.name
+      ? volume
+      : state.volume.values().find((other) => other.name === name && other.stack === volume.stack);
   const generation = state.volumePin.get(record?.id ?? "")?.lineage?.generation;
   if (histories.length === 0) return false;
   if (generation !== undefined && histories.some(({ lineage }) => includesGeneration(lineage, generation)))

@@ -59,7 +59,7 @@ test("the deployment that ends the hold does not let the waiting task start on t
 test("the update that ends the hold does not replace the backup's ended task by one with the former volume", async () => {
   const cluster = await restored("other", true);
   const { world } = cluster.shop;
-  for (const id of world.state.task.keys()) world.status(id, { state: "shutdown", exhausted: true });
+  for (const { id } of world.state.task.values()) world.status(id, { state: "shutdown", exhausted: true });
   await cluster.wait();
   cluster.shop.run(deploymentWith("other"));
   const created: string[] = [];

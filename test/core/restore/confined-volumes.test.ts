@@ -3,7 +3,6 @@
 import { expect, test } from "vitest";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { checkTaskAccess } from "../../../src/core/confinement/confine.ts";
-import { asId } from "../../../src/core/model/ids.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState } from "../../../src/core/model/world.ts";
 import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
@@ -14,7 +13,7 @@ import type { WorldModel } from "../../fakes/world-model.ts";
 import { apply, clusterOf as modelOf, restore } from "./restored-world.ts";
 
 function withStack(service: ServiceSpec, isConfined = true): WorldModel {
-  const world = modelOf(1);
+  const world = modelOf(2);
   if (isConfined)
     world.state.userToken.set("ci", { id: "ci", stack: "shop", role: "deployer", confined: true } as never);
   apply(world, deployStack(stackOf("shop", [service])));
@@ -28,11 +27,14 @@ function stored(name: string, users: readonly string[], volume = name) {
   return { name, labels: {}, history: { volume, dataId: name, lineage, role: "primary", lastStarts } } as const;
 }
 
-/** Lets the node report these volumes to a restored coordinator. Returns the volumes that the stack shop has then. */
+/** Lets n1 report these volumes to a restored coordinator, before n2 answers. Returns the volumes that the stack shop has then. */
 function ownedAfter({ state, nowMs }: WorldModel, ...volumes: readonly ReturnType<typeof stored>[]): string[] {
   applyChanges(state, blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] }).changes);
-  const inventories = new Map([[asId<"node">("n1"), new Map(volumes.map((volume) => [volume.name, volume]))]]);
-  applyChanges(state, reconcileInventories(state, inventories, commandContext(nowMs)).changes);
+  const [inventories, context] = [new Map(), commandContext(nowMs)];
+  for (const [node, reported] of Object.entries({ n1: volumes, n2: [] })) {
+    inventories.set(node, new Map(reported.map((volume) => [volume.name, volume])));
+    applyChanges(state, reconcileInventories(state, inventories, context).changes);
+  }
   return [...state.volume.values()].filter(({ stack }) => stack === "shop").map(({ name }) => name);
 }
 
@@ -79,7 +81,7 @@ test.each([true, false])(
   },
 );
 
-test("after a restore, a token cannot open a container whose volume was created again as a folder of the host", () => {
+test("after a restore, a token's old service stays off a volume that was created again as a folder of the host, and so does the token", () => {
   const service = serviceOf("shop", "db", { replicas: 1, volume: "shop_data" });
   const now = withStack(service);
   const backup = copyState(now.state);
@@ -89,11 +91,18 @@ test("after a restore, a token cannot open a container whose volume was created 
   const driverOpts = { type: "none", o: "bind", device: "/srv" };
   apply(
     now,
-    deployStack({ ...stackOf("shop", [service]), volumes: [{ ...volumeOf("shop", "shop_data"), driverOpts }] }),
+    deployStack({
+      ...stackOf("shop", [{ ...service, name: "shop_admin" }]),
+      volumes: [{ ...volumeOf("shop", "shop_data"), driverOpts }],
+    }),
   );
   now.run(60_000);
   const { world, notes } = restore(now, backup);
   const task = [...world.state.task.values()].find(({ desired }) => desired === "running") ?? expect.fail("no task");
   expect(() => checkTaskAccess({ token: "ci", pattern: "shop" }, world.state, task)).toThrow("driver_opts");
+  world.run(60_000);
+  const running = [...world.state.task.values()].filter(({ desired }) => desired === "running");
+  expect(running.map(({ serviceId }) => world.state.service.get(serviceId)?.name)).toEqual(["shop_admin"]);
+  expect(notes.join()).toContain("shop_db is stopped, because shop_data has other driver settings");
   expect(notes.join()).toContain("shop_data was created again with other driver settings");
 });
