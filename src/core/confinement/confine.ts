@@ -33,7 +33,7 @@ import {
   volumeViolations,
 } from "./missing-grants.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-import { affectsVolumeData, checkVolumeOwnersAreKnown } from "./restored-volumes.ts";
+import { affectsVolumeData, checkNodesHaveReported, checkVolumeOwnersAreKnown } from "./restored-volumes.ts";
 import { StackScope } from "./stack-scope.ts";
 
 /** A confined token's name, and the name or pattern of its stacks. */
@@ -70,6 +70,13 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
     for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, change);
     if (outcome.changes.some(affectsVolumeData)) checkVolumeOwnersAreKnown(before);
+    for (const change of outcome.changes)
+      if (change.op === "put" && change.kind === "volumeDeletion")
+        checkNodesHaveReported(
+          before,
+          change.record.id,
+          change.record.targets.map(({ nodeId }) => nodeId),
+        );
     const warnings = [...changesByStack].flatMap(([stack, changes]) => {
       if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
@@ -99,6 +106,7 @@ export function checkVolumeAccess(confinement: Confinement, state: State, volume
   const scope = scopeOf(confinement, state, volume.stack);
   throwIfAny(confinement, state, scope, [...stackViolations(state, scope), ...volumeViolations(scope, volume)]);
   checkVolumeOwnersAreKnown(state);
+  checkNodesHaveReported(state, volume.name, dataNodesOf(state.volumePin.get(volume.id)));
 }
 
 /** Throws `forbidden` unless the token may read the volume's backups. */

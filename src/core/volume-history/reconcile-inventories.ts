@@ -7,16 +7,17 @@ import type { CommandContext, CommandOutcome } from "../commands/command.ts";
 import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { unreportedHostOf } from "../commands/volumes/node-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { primaryNodeOf } from "../facts/volume-replicas.ts";
 import { hasVolumeOperations } from "../facts/volume-transfers.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { deepEqual } from "../model/canonical.ts";
-import type { Cluster, Node } from "../model/records.ts";
+import type { Cluster, Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import { stopOutdatedTasks, withStackChanges } from "./stack-changes.ts";
+import { stopOutdatedTasks, withHolds, withStackChanges } from "./stack-changes.ts";
 import { type Inventories, type Inventory, isMissingOnNode } from "./inventory.ts";
 import {
   markDataFromBeforePreviews,
@@ -68,26 +69,35 @@ export function reconcileInventories(
     ...(isAfterRestore ? nodesWithoutInventory.map(unreportedHostOf) : []),
   ];
   const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
-  const reused = isAfterRestore ? findReusedVolumes(state, inventories) : [];
+  const reused = reusedVolumesOf(state, inventories, isAfterRestore, silentHosts.length < unreportedHosts.length);
+  const { restore } = cluster;
   const holds = disownReusedVolumes(state, reused, changeSet);
   putCluster({
     ...cluster,
-    ...(isAfterRestore && withStackChanges(state, inventories, cluster.restore, holds)),
+    ...(isAfterRestore ? withStackChanges(state, inventories, restore, holds) : withHolds(restore, holds)),
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
   if (isAfterRestore)
-    for (const change of stopOutdatedTasks(state, inventories, cluster.restore, nowMs)) changeSet.addChange(change);
+    for (const change of stopOutdatedTasks(state, inventories, restore, nowMs)) changeSet.addChange(change);
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
-  const context = { inventories, changeSet, nowMs, newId, unreportedHosts: stillUnreported };
-  reconcileRecords(
-    { ...context, state: withReusedVolumesForgotten(state, reused) },
-    newlyReportedNodes,
-    isAfterRestore,
-  );
+  const knownState = withReusedVolumesForgotten(state, reused);
+  const context = { state: knownState, inventories, changeSet, nowMs, newId, unreportedHosts: stillUnreported };
+  reconcileRecords(context, newlyReportedNodes, isAfterRestore);
   return changeSet.finish(undefined);
+}
+
+/** A host that joins with its volumes answers late too. Its data may be meant for any stack that is not confined. */
+function reusedVolumesOf(
+  state: State,
+  inventories: Inventories,
+  isAfterRestore: boolean,
+  hasLateAnswer: boolean,
+): readonly Volume[] {
+  if (!isAfterRestore && !hasLateAnswer) return [];
+  return findReusedVolumes(state, inventories).filter(({ stack }) => isAfterRestore || hasConfinedWriter(state, stack));
 }
 
 function reconcileRecords(

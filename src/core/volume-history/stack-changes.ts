@@ -26,13 +26,22 @@ export function withStackChanges(
   reused: readonly MissingService[],
 ): Pick<Cluster, "restore"> {
   const known = [...reused, ...findFormerMounts(state, inventories, restore)];
-  if (restore === undefined)
-    return known.length === 0 ? {} : { restore: { missing: known, uncheckedServices: [], uncheckedNodes: [] } };
+  if (restore === undefined) return withHolds(restore, known);
   const suspected = findChangedMounts(state, inventories, restore).filter(
     ({ name }) => !known.some((entry) => entry.name === name),
   );
   const entries = [...known, ...suspected, ...findUnknownSecondCopies(state, inventories)];
-  return { restore: { ...restore, missing: [...restore.missing, ...entries] } };
+  return withHolds(restore, entries);
+}
+
+/** Returns the record of the restore with these further entries, or nothing if there are none. */
+export function withHolds(
+  restore: RestoreRecord | undefined,
+  entries: readonly MissingService[],
+): Pick<Cluster, "restore"> {
+  if (entries.length === 0) return {};
+  const record = restore ?? { missing: [], uncheckedServices: [], uncheckedNodes: [] };
+  return { restore: { ...record, missing: [...record.missing, ...entries] } };
 }
 
 function findUnknownSecondCopies(state: State, inventories: Inventories): readonly MissingService[] {

@@ -2,7 +2,8 @@
 
 import { expect, test } from "vitest";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { checkTaskAccess } from "../../../src/core/confinement/confine.ts";
+import { checkTaskAccess, checkVolumeAccess, confine } from "../../../src/core/confinement/confine.ts";
+import { volumeBlockReason } from "../../../src/core/facts/blocked-volumes.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState } from "../../../src/core/model/world.ts";
 import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
@@ -105,4 +106,26 @@ test("after a restore, a token's old service stays off a volume that was created
   expect(running.map(({ serviceId }) => world.state.service.get(serviceId)?.name)).toEqual(["shop_admin"]);
   expect(notes.join()).toContain("shop_db is stopped, because shop_data has other driver settings");
   expect(notes.join()).toContain("shop_data was created again with other driver settings");
+});
+
+test("a node that returns after it was confirmed dead is checked for reused names, and a token waits for that", () => {
+  const world = withStack(serviceOf("shop", "db", { replicas: 1, volume: "shop_a_data" }));
+  const { state } = world;
+  const [volume = expect.fail("no volume")] = state.volume.values();
+  const [lateId = expect.fail("no pin")] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+  const [token, context] = [{ token: "ci", pattern: "shop" }, commandContext(world.nowMs)];
+  const inventories = new Map();
+  const reconcile = () => applyChanges(state, reconcileInventories(state, inventories, context).changes);
+  applyChanges(state, blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] }).changes);
+  for (const node of state.node.values())
+    if (node.id === lateId) state.node.set(node.id, { ...node, confirmedDeadAtMs: world.nowMs });
+    else inventories.set(node.id, new Map());
+  reconcile();
+  const removal = confine(token, removeStack({ name: "shop", volumes: true }));
+  expect(() => removal(state, context)).toThrow("has not listed its volumes");
+  expect(() => checkVolumeAccess(token, state, volume)).toThrow("has not listed its volumes");
+  inventories.set(lateId, new Map([["shop_a_data", stored("shop_a_data", ["shop_a_db"])]]));
+  reconcile();
+  expect(state.volume.get(volume.id)?.stack).toBeUndefined();
+  expect(volumeBlockReason(state, volume)?.reason).toContain("the data of another stack");
 });
