@@ -6,7 +6,8 @@ import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import type { SecretSettings } from "../commands/command.ts";
 import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
 import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
-import { confinedPatternsOf } from "../facts/confined-stacks.ts";
+import { confinedPatternsOf, mayBeTokenVersion } from "../facts/confined-stacks.ts";
+import { templateMounts } from "../facts/per-replica-volumes.ts";
 import { runsBothVersions } from "../facts/rollouts.ts";
 import { hasTerminated } from "../facts/tasks.ts";
 import { countsInOldTasks, grantOf, isGranted } from "../model/grants.ts";
@@ -232,7 +233,19 @@ export function grantsToReturnTo(state: State, current: ServiceVersion, earlier:
   if (stack === undefined || confinedPatternsOf(state, stack).length === 0) return [];
   const scope = new StackScope(state, stack);
   const inUse = grantsFor(versionViolations(scope, current));
-  return grantsFor(versionViolations(scope, earlier)).filter((grant) => !inUse.includes(grant));
+  const further = grantsFor(versionViolations(scope, earlier)).filter((grant) => !inUse.includes(grant));
+  // A volume may have got its driver settings after the token wrote its version, so the token never had them.
+  const driversInUse = mayBeTokenVersion(state, earlier) ? [] : grantsFor(driverViolations(state, scope, current));
+  const drivers = grantsFor(driverViolations(state, scope, earlier)).filter((grant) => !driversInUse.includes(grant));
+  return [...further, ...drivers];
+}
+
+/** Checks the driver settings of the stack's own volumes that the version mounts. They can mount a folder of the node. */
+function driverViolations(state: State, scope: StackScope, { spec }: ServiceVersion): readonly Violation[] {
+  return [...state.volume.values()]
+    .filter((volume) => volume.stack === scope.stack && templateMounts(spec.template, volume))
+    .flatMap((volume) => volumeViolations(scope, volume))
+    .filter(({ grant = "" }) => grant.startsWith("volume-driver="));
 }
 
 /** Returns the missing `image=` grants of the services that use this image, in the stacks that match `pattern`. */

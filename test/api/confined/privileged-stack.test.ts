@@ -133,11 +133,14 @@ test("a confined token's exec session ends when a grant that its stack uses is r
 describe("a grant that is removed after the update that dropped its setting has begun", () => {
   const withBind = stack({ volumes: ["/srv:/srv:ro"] });
   /** No node has this label, so the update fails at its deadline. */
-  const failing = (keys: object = {}) =>
-    stack({
-      ...keys,
-      deploy: { update_config: { failure_action: "rollback" }, placement: { constraints: ["node.labels.a==b"] } },
-    });
+  const failing = (keys: object = {}, topLevel: object = {}) =>
+    stack(
+      {
+        ...keys,
+        deploy: { update_config: { failure_action: "rollback" }, placement: { constraints: ["node.labels.a==b"] } },
+      },
+      topLevel,
+    );
 
   test.each(["ci", "client"] as const)(
     "does not return with an automatic rollback of an update by the %s",
@@ -153,6 +156,23 @@ describe("a grant that is removed after the update that dropped its setting has 
       expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
       const { rollout } = await ci("GET /v1/rollouts/{ref}", X);
       expect(rollout?.message).toContain("it cannot return to version 1, which needs the grants bind=/srv:ro");
+    },
+  );
+
+  test.each(["ci", "client"] as const)(
+    "does not reach a token's version through the rollback of an update by the %s, if it is a volume's driver_opts",
+    async (caller) => {
+      const serving = await setUp();
+      const { ci, client, backend } = serving;
+      const driverVolume = { volumes: { d: { driver_opts: { type: "none", o: "bind", device: "/srv" } } } };
+      await grant(serving, "ci", "volume-driver=local");
+      await deploy(ci, stack({ volumes: ["d:/d"] }, driverVolume));
+      backend.run(60_000);
+      await deploy(serving[caller], caller === "ci" ? failing() : failing({ volumes: ["d:/d"] }, driverVolume));
+      await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["volume-driver=local"] } });
+      backend.run(15 * 60_000);
+      const { rollout } = await ci("GET /v1/rollouts/{ref}", X);
+      expect(rollout?.message).toContain("it cannot return to version 1, which needs the grants volume-driver=local");
     },
   );
 
