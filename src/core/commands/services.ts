@@ -1,6 +1,7 @@
 // Defines the commands for a single service: scale, update, restart, roll back and remove. Each command increments the
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
+import { removedVolumeOf } from "../facts/removed-volumes.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
@@ -25,7 +26,6 @@ import { describeDigestChange, nextImageDigest, nextTemplateHash } from "./image
 import { validateFunctionData } from "./checks/check-function-data.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
-import { volumeExists } from "./volumes/volume-deletions.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, currentVersion, rollbackTarget, specOf, versionBeforeDeployment, versionsOf } from "./versions.ts";
@@ -236,9 +236,7 @@ export function applyRollback(
 
 /** Throws `conflict` if the version mounts a volume that has been removed, because its tasks would get an empty one. */
 export function checkVolumesExist(state: State, service: Service, version: number): void {
-  const mounts = state.serviceVersion.get(versionKey(service.id, version))?.spec.template.container.mounts ?? [];
-  const names = mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : []));
-  const removedName = names.find((name) => !volumeExists(state, name));
+  const removedName = removedVolumeOf(state, state.serviceVersion.get(versionKey(service.id, version)));
   if (removedName === undefined) return;
   throw new DavitError(
     "conflict",

@@ -13,6 +13,7 @@ import {
   nodesWithOutdatedRoutes,
 } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
+import { removedVolumeOf } from "../facts/removed-volumes.ts";
 import { lastGoodVersion } from "../facts/rollouts.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { leaseMsOf } from "../facts/sites.ts";
@@ -441,8 +442,15 @@ export class ClusterView {
     const failed = this.requireVersion(id, rollout.toVersion);
     return lastGoodVersion((number) => {
       const version = state.serviceVersion.get(versionKey(id, number));
-      return version !== undefined && grantsToReturnTo(state, failed, version).length === 0 ? version : undefined;
+      if (version === undefined || removedVolumeOf(state, version) !== undefined) return undefined;
+      return grantsToReturnTo(state, failed, version).length === 0 ? version : undefined;
     }, rollout);
+  }
+
+  /** Returns the name of a removed volume that the rollout's previous version mounts. */
+  removedVolumeToRollBack({ id }: Service, { fromVersion = 0 }: Rollout): string | undefined {
+    const { state } = this.#world;
+    return removedVolumeOf(state, state.serviceVersion.get(versionKey(id, fromVersion)));
   }
 
   /** Returns the grants that the rollout's previous version lacks beyond those that the new version lacks. */

@@ -107,11 +107,7 @@ function failRollout(
       promotions: rollout.handledRequests?.promotions ?? 0,
       resumes: service.rolloutRequest?.resumes ?? 0,
     };
-    const grants = shouldRollBack ? builder.view.grantsToRollBack(service, rollout) : [];
-    const note =
-      grants.length === 0
-        ? ""
-        : `; it cannot return to version ${rollout.fromVersion}, which needs the grants ${renderGrants(grants)}`;
+    const note = shouldRollBack ? blockedRollbackNote(builder, snapshot, rollout) : "";
     builder.saveRollout(
       { ...rollout, state, paused: pauseInfo, handledRequests, message: `paused: ${reason}${note}` },
       reason,
@@ -185,4 +181,12 @@ function describeWait(view: ClusterView, slots: readonly Slot[]): string {
   if (!isActive) return `${taskLabel} to stop`;
   const reason = status === undefined || status.reason === "" ? "" : `: ${status.reason}`;
   return `${taskLabel} to become healthy; it is ${status?.state ?? "assigned"}${reason}`;
+}
+
+/** Says why the previous version cannot run again, or nothing if it can. */
+function blockedRollbackNote({ view }: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): string {
+  const [grants, volume] = [view.grantsToRollBack(service, rollout), view.removedVolumeToRollBack(service, rollout)];
+  const prefix = `; it cannot return to version ${rollout.fromVersion}`;
+  if (grants.length > 0) return `${prefix}, which needs the grants ${renderGrants(grants)}`;
+  return volume === undefined ? "" : `${prefix}, which mounts the removed volume ${volume}`;
 }

@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "../../../../src/core/commands/stacks/rollback-stack.ts";
+import { removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
 import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
@@ -56,4 +57,23 @@ test("an automatic rollback says that the writes of the failed version stay in a
   shop.world.run(60_000);
   const [service] = shop.world.state.service.values();
   expect(service?.changeReason).toContain("shop_db uses the volume data again instead of renamed");
+});
+
+test("an update that fails after the earlier version's volume was removed pauses, and says why it is not rolled back", () => {
+  const shop = new Shop();
+  shop.world.run(60_000);
+  const db = serviceOf("shop", "db", { replicas: 1, image: "db:v2", volume: "renamed" });
+  const update = { ...db.update, failureAction: "rollback", monitorMs: 3_600_000 } as const;
+  shop.run(deployStack(stackOf("shop", [{ ...db, update }])));
+  shop.world.run(60_000);
+  shop.run(removeVolume("data", true));
+  for (const { id, desired } of shop.world.state.task.values())
+    if (desired === "running") shop.world.status(id, { state: "failed", exitCode: 1, exhausted: true });
+  shop.world.run(60_000);
+  expect([...shop.world.state.rollout.values()]).toMatchObject([
+    { state: "paused", message: expect.stringContaining("version 1, which mounts the removed volume data") },
+  ]);
+  expect(
+    shop.world.state.task.values().some((task) => task.desired === "running" && task.volumes.includes("data")),
+  ).toBe(false);
 });
