@@ -8,6 +8,7 @@ import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import { fitsOneStack } from "../confinement/stack-scope.ts";
 import { deepEqual } from "../model/canonical.ts";
+import { includesGeneration } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/service-spec.ts";
@@ -49,10 +50,12 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
   }
   for (const { node, assignment } of tasks)
     for (const volume of assignment.volumes) {
-      const pin = draft.state.volumePin.get(volumeNamed(draft, volume.name)?.id ?? "");
+      const { id = "", stack } = volumeNamed(draft, volume.name) ?? {};
+      const pin = draft.state.volumePin.get(id);
       if (pin === undefined) continue;
       const isShared = service.mode.kind === "global" || pin.tiedNodeIds !== undefined;
-      const next = withHistoryNode(isShared ? pin : withNewerLineage(pin, volume), volume, node.id);
+      const newest = isShared ? pin : withNewerLineage(pin, volume, stack === service.stack);
+      const next = withHistoryNode(newest, volume, node.id);
       if (next !== pin) draft.apply(putPin(next));
     }
 }
@@ -84,10 +87,13 @@ export function hasSameDriver(first: DriverSettings, second: DriverSettings): bo
 /**
  * Records the version (generation) of the data that a task was given, if the backup has none or an earlier one. If that
  * data is deleted before all nodes have answered, older data on another node must not count as the newest.
+ * The same holds for an unrelated generation if the stack has created its own volume again (`isOwnVolume`). The node
+ * would otherwise give the new data the backup's generation, which leftovers of the removed volume can supersede.
  */
-function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment): VolumePin {
+function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment, isOwnVolume: boolean): VolumePin {
   if (lineage === undefined) return pin;
-  return pin.lineage === undefined || lineage.supersedes.includes(pin.lineage.generation) ? { ...pin, lineage } : pin;
+  if (pin.lineage === undefined || lineage.supersedes.includes(pin.lineage.generation)) return { ...pin, lineage };
+  return isOwnVolume && !includesGeneration(pin.lineage, lineage.generation) ? { ...pin, lineage } : pin;
 }
 
 /**

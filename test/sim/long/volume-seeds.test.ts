@@ -9,3 +9,7 @@ test.each(seedBlocks(1, 40))(
     expect(violationsOf(first, last, "volumes")).toEqual([]);
   },
 );
+
+test("after two restores, no task starts on the leftovers of a volume that its stack has removed and created again", () => {
+  expect(violationsOf(1_229_201_731, 1_229_201_731, "volumes")).toEqual([]);
+});
