@@ -1,5 +1,5 @@
 // Upgrades an agent to the coordinator's version, or rolls it back to the previous one, and waits until the node is
-// ready again. Only one upgrade runs per node at a time. The caller chooses the nodes and their order.
+// ready again. Upgrades of the same node take turns. The caller chooses the nodes and their order.
 
 import type { JoinProgress, NodeUpgradeRequest } from "../../contract/nodes.ts";
 import { isEdgeNode } from "../../core/facts/sites.ts";
@@ -21,6 +21,8 @@ import { timeoutFor } from "../agent-client/client.ts";
  */
 const READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 50;
+/** Each poll for a node's turn also sends a line of progress to the client. */
+const TURN_POLL_INTERVAL_MS = 1_000;
 
 export type AgentUpgradesInput = {
   readonly clock: Clock;
@@ -49,26 +51,43 @@ export class AgentUpgrades {
     report: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void> {
-    if (this.#inProgress.has(node.id))
-      throw new DavitError("conflict", `cannot upgrade ${node.name}: another upgrade of it is in progress`, {
-        hint: "wait until it ends",
-      });
     if (request.login !== undefined && isEdgeNode(node))
       throw new DavitError("invalid_input", `cannot upgrade ${node.name} with a login: it is an edge node`, {
         hint: `if its agent does not work, run davit node invite ${node.name}, and join again with a new binary`,
       });
-    this.#inProgress.add(node.id);
+    const reportOrCancel = (progress: JoinProgress): void => {
+      if (signal.aborted)
+        throw new DavitError("unavailable", `the upgrade of ${node.name} was cancelled`, {
+          hint: "run the same command again to continue",
+        });
+      report(progress);
+    };
+    const waitedMs = await this.#takeTurn(node, reportOrCancel);
     try {
-      await this.#upgrade(node, request, (progress) => {
-        if (signal.aborted)
-          throw new DavitError("unavailable", `the upgrade of ${node.name} was cancelled`, {
-            hint: "run the same command again to continue",
-          });
-        report(progress);
-      });
+      if (waitedMs !== undefined)
+        reportOrCancel({ step: "wait", state: "done", message: "the earlier upgrade has ended", elapsedMs: waitedMs });
+      await this.#upgrade(node, request, reportOrCancel);
     } finally {
       this.#inProgress.delete(node.id);
     }
+  }
+
+  /**
+   * Waits until no other upgrade of the node runs, and returns how long that took, if there was one. An interrupted
+   * upgrade finishes its current step, and the user may have repeated the command by then.
+   */
+  async #takeTurn({ id, name }: Node, report: (progress: JoinProgress) => void): Promise<number | undefined> {
+    const { clock } = this.#input;
+    const startedMs = clock.bootMs();
+    let waitedMs: number | undefined;
+    while (this.#inProgress.has(id)) {
+      const message = `wait until an earlier upgrade of ${name} ends`;
+      report({ step: "wait", state: "started", message, elapsedMs: waitedMs ?? 0 });
+      await clock.sleep(TURN_POLL_INTERVAL_MS);
+      waitedMs = clock.bootMs() - startedMs;
+    }
+    this.#inProgress.add(id);
+    return waitedMs;
   }
 
   async #upgrade(

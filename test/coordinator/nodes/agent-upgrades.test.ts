@@ -115,8 +115,8 @@ class NodeHost {
   }
 }
 
-/** Upgrades the node from a newly started coordinator. */
-async function upgrade(host: NodeHost): Promise<void> {
+/** Starts a coordinator, and returns a function that upgrades the node with it. */
+function coordinatorOf(host: NodeHost) {
   const model = new WorldModel();
   const node = model.state.node.get(model.node("n1")) ?? expect.fail("there is no node");
   const upgrades = new AgentUpgrades({
@@ -127,8 +127,11 @@ async function upgrade(host: NodeHost): Promise<void> {
     agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),
     coordinator: { connectionStatusOf: () => host.contact, statusMessageOf: () => "" },
   });
-  await upgrades.upgrade(node, {}, () => undefined, new AbortController().signal);
+  return (report: (step: string) => void = () => undefined, { signal } = new AbortController()) =>
+    upgrades.upgrade(node, {}, ({ step, state }) => report(`${step} ${state}`), signal);
 }
+
+const upgrade = (host: NodeHost) => coordinatorOf(host)();
 
 test.each(["the coordinator", "the agent"] as const)(
   "when %s is killed at any point of an agent upgrade, the next attempt ends with the new agent ready",
@@ -146,3 +149,27 @@ test.each(["the coordinator", "the agent"] as const)(
     }
   },
 );
+
+test("an upgrade that is repeated right after an interruption waits for the interrupted one, and says so", async () => {
+  const host = new NodeHost("the agent");
+  const [run, interruption] = [coordinatorOf(host), new AbortController()];
+  const steps: string[] = [];
+  let repeated: Promise<void> | undefined;
+  const first = run((step) => {
+    if (step !== "ready started") return;
+    interruption.abort();
+    repeated = run((next) => void steps.push(next));
+  }, interruption);
+  await expect(first).rejects.toThrow("was cancelled");
+  await repeated;
+  expect([...new Set(steps)].slice(0, 2)).toEqual(["wait started", "wait done"]);
+  expect([host.running, host.contact]).toEqual([NEW, { sessionCount: 2, isReadyWithRoutes: true }]);
+});
+
+test("concurrent upgrades of a node restart its agent once, also if one is cancelled while it waits", async () => {
+  const host = new NodeHost("the agent");
+  const [run, interruption] = [coordinatorOf(host), new AbortController()];
+  const results = await Promise.allSettled([run(), run(() => interruption.abort(), interruption), run(), run()]);
+  expect(results.map(({ status }) => status)).toEqual(["fulfilled", "rejected", "fulfilled", "fulfilled"]);
+  expect(host.contact.sessionCount).toBe(2);
+});
