@@ -37,7 +37,7 @@ import { variadicRefArgument, singleRefArgument, completeStackNames } from "../r
 import { renderTable } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
-import { waitForDeletions } from "../volume/commands.ts";
+import { waitForDeletions } from "../volume/pending-deletions.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,

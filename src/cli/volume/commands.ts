@@ -1,43 +1,32 @@
-// Defines the `davit volume` commands `ls`, `inspect`, `rm`, `prune`, `forget`, `adopt` and `promote`. Also reports data
-// that is still waiting for deletion.
+// Defines the `davit volume` commands `ls`, `inspect`, `rm`, `forget`, `adopt` and `promote`, and lists all commands of
+// the group.
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import { newerOldCopyWarnings } from "../../core/facts/restore-warnings.ts";
-import { DavitError } from "../../core/model/errors.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
   type Commands,
-  askConfirmation,
   askYesNo,
   JSON_FLAG,
   printInfo,
   printResult,
   printJson,
 } from "../context.ts";
-import { waitForOperation } from "../poll.ts";
 import { variadicRefArgument, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
-import {
-  isNodeReady,
-  isSameSelection,
-  nodesWithOwnWrites,
-  type PruneInput,
-  type PruneSelection,
-  selectForPrune,
-  sizeWarning,
-} from "./prune-selection.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
-import { readPruneInput, resolveNames } from "./prune-input.ts";
 import { volumeUse } from "./use.ts";
-import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
+import { WAIT_FLAGS } from "../wait.ts";
 import { warnIfLeavingHostFolders } from "./host-folders.ts";
+import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
+import { renderDeletions, waitForDeletions } from "./pending-deletions.ts";
+import { volumePrune } from "./prune.ts";
 
 /** davit volume ls */
 const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -134,17 +123,6 @@ function lastUsedFirst(nodes: readonly string[], lastUsed: VolumeView["lastUsed"
   return nodes.toSorted((a, b) => timeOf(b) - timeOf(a));
 }
 
-function withNotes(label: string, ...notes: readonly (string | undefined)[]): string {
-  const text = notes.filter((note) => note !== undefined).join(", ");
-  return text === "" ? label : `${label} (${text})`;
-}
-
-function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: number): string | undefined {
-  const { at, isInUse } = lastUsed?.find((entry) => entry.node === node) ?? {};
-  if (isInUse === true) return "in use";
-  return at === undefined ? undefined : `used ${formatAge(at, nowMs)} ago`;
-}
-
 /** Returns the warnings for a volume. If `hold` is set, davit starts no new tasks that use the volume. */
 function renderWarnings({
   name,
@@ -176,11 +154,6 @@ function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {
   if (replica?.at !== undefined)
     return `copy${replica.isOfEarlierData === true ? " of earlier data" : ""}, ${formatAge(replica.at, nowMs)} old`;
   return replica?.message === undefined ? "first copy under way" : "first copy failing";
-}
-
-function renderSize(sizes: readonly VolumeSizeView[], volume: string, node: string): string {
-  const size = sizes.find((entry) => entry.volume === volume && entry.node === node)?.bytes;
-  return size === undefined ? "?" : formatBytes(size);
 }
 
 /** Adds the size of the data on each node to the API's view of a volume. */
@@ -240,119 +213,6 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
     await checkNoneCancelled(this, removedNames, earlier.at(-1)?.seq);
   },
 });
-
-type PruneFlags = Omit<RmFlags, "keepData"> & {
-  readonly all: boolean;
-  readonly force: boolean;
-  readonly node?: string;
-  readonly yes: boolean;
-};
-
-/** davit volume prune [VOLUME…] */
-const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
-  docs: {
-    brief: "delete old copies of data; with --all also volumes that no service uses",
-    fullDescription:
-      "Without a name, it deletes only the old copies that davit volume move has left. Other old data may have writes that the current data lacks, as after a promotion, an import or a restore. To delete that, name its volume. The command lists what it will delete, and asks.",
-  },
-  parameters: {
-    positional: {
-      ...variadicRefArgument("VOLUME", "delete the old data of these volumes only", completeVolumeNames),
-      minimum: 0,
-    },
-    flags: {
-      all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
-      force: {
-        kind: "boolean",
-        brief:
-          "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
-        default: false,
-      },
-      node: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "delete only the old copies on this node",
-        placeholder: "NODE",
-      },
-      yes: { kind: "boolean", brief: "do not ask", default: false },
-      detach: WAIT_FLAGS.detach,
-      timeout: WAIT_FLAGS.timeout,
-    },
-    aliases: { a: "all", y: "yes" },
-  },
-  async func({ all, force, node, yes, detach, timeout }, ...refs) {
-    if (all && node !== undefined)
-      throw new DavitError("invalid_input", "--all deletes whole volumes, so it cannot be used with --node", {
-        hint: "leave out one of them",
-      });
-    const client = await this.client();
-    const options = { all, force, node, names: await resolveNames(this, refs) };
-    const pruneInput = await readPruneInput(this);
-    if (node !== undefined && !pruneInput.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
-      throw new DavitError("not_found", `no volume has an old copy on '${node}'`, {
-        hint: "davit volume ls shows the old copies and the names of their nodes",
-      });
-    const selection = selectForPrune(pruneInput, options);
-    const { unused, withStaleData, notes } = selection;
-    for (const note of notes) printInfo(this, note);
-    if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
-    printPruneList(this, pruneInput, { unused, withStaleData });
-    if (
-      !yes &&
-      !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
-    )
-      return printInfo(this, "nothing was changed");
-    // While the question was open, a node may have failed, or a promotion may have left another outdated copy.
-    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), options)))
-      throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
-        hint: "run the command again",
-      });
-    const earlier = detach ? [] : await cancelledDeletions(this);
-    for (const { id, oldOn = [], keepsOtherCopies } of withStaleData)
-      for (const query of keepsOtherCopies === true ? oldOn.map((name) => ({ node: name })) : [{}])
-        await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id, ...query });
-    for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
-    const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
-    if (detach) return;
-    await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
-    await checkNoneCancelled(this, names, earlier.at(-1)?.seq);
-  },
-});
-
-const OWN_WRITES_WARNING = "\n  warning: it may have writes that exist nowhere else";
-
-function printPruneList(
-  context: CliContext,
-  pruneInput: PruneInput,
-  { unused, withStaleData }: Omit<PruneSelection, "notes">,
-): void {
-  const { sizes, nowMs } = pruneInput;
-  for (const volume of withStaleData) {
-    const { name, oldOn = [], lastUsed } = volume;
-    for (const node of oldOn) {
-      const note = isNodeReady(pruneInput, node) ? "" : " (the node is down)";
-      const warning = nodesWithOwnWrites(pruneInput, volume).includes(node) ? OWN_WRITES_WARNING : "";
-      const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
-      printResult(
-        context,
-        `old copy of ${name} on ${node}: ${size}${note}${warning}${sizeWarning(pruneInput, name, name, node)}`,
-      );
-    }
-  }
-  for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
-    const locations = [...nodes, ...removedNodes, ...(copy?.at === undefined ? [] : [copy.node]), ...oldOn].map(
-      (node) => `${renderSize(sizes, name, node)} on ${node}`,
-    );
-    const size = withNotes(
-      locations.join(", ") || "no data",
-      replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
-    );
-    const warning =
-      replaced === undefined ? "" : OWN_WRITES_WARNING + sizeWarning(pruneInput, replaced.volume, name, nodes[0]);
-    printResult(context, `volume ${name}: ${size}${warning}`);
-  }
-}
 
 /**
  * davit volume forget VOLUME: abandons the volume's data on its current node, so that its services can start on another
@@ -458,42 +318,6 @@ function warnIfNoKnownData(
     context,
     `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${undoHint}`,
   );
-}
-
-/**
- * Returns one line for each node that still has data waiting for deletion. `isKept` means that the volume still exists
- * and only its stale data is deleted. `isPartial` marks incomplete data, such as the leftovers of a move.
- */
-function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
-  return deletions.flatMap(({ volume, isKept, isPartial, nodes }) =>
-    nodes.map(({ node, message, failure }) => {
-      if (isPartial === true) return `partial data (Docker volume ${volume}) may still be on ${node}: ${message}`;
-      const description =
-        isKept === true ? `an old copy of volume ${volume} is still` : `removed volume ${volume} still has data`;
-      const retryNote = message === failure ? "; davit tries again by itself" : "";
-      return `${description} on ${node}: ${message === "" ? "it is being deleted" : message}${retryNote}`;
-    }),
-  );
-}
-
-/**
- * Waits until the matching data is deleted, except on nodes that cannot delete it now. Then prints the deletions that
- * remain. A node's `message` says why it cannot delete the data, and is empty while the deletion is in progress.
- */
-export async function waitForDeletions(
-  context: CliContext,
-  matches: (deletion: VolumeDeletionView) => boolean,
-  timeoutMs: number = DEFAULT_TIMEOUT_MS,
-): Promise<void> {
-  const client = await context.client();
-  const remainingDeletions = await waitForOperation<readonly VolumeDeletionView[]>(context, {
-    read: async () => (await listIfSupported(client("GET /v1/volume-deletions"))).filter(matches),
-    isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
-    timeoutMs,
-    operation: "the deletion",
-    progressCommand: "davit volume ls",
-  });
-  for (const line of renderDeletions(remainingDeletions ?? [])) printInfo(context, line);
 }
 
 /** Volumes that are copied together have second copies of the same moment, and are promoted together. */

@@ -1,0 +1,137 @@
+// Defines `davit volume prune`, which lists old data, asks, and deletes it. prune-selection.ts decides what may be
+// deleted.
+
+import { buildCommand } from "@stricli/core";
+import { DavitError } from "../../core/model/errors.ts";
+import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
+import { variadicRefArgument, completeVolumeNames } from "../refs.ts";
+import { formatAge } from "../render/units.ts";
+import {
+  isNodeReady,
+  isSameSelection,
+  nodesWithOwnWrites,
+  type PruneInput,
+  type PruneSelection,
+  selectForPrune,
+  sizeWarning,
+} from "./prune-selection.ts";
+import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
+import { readPruneInput, resolveNames } from "./prune-input.ts";
+import { WAIT_FLAGS } from "../wait.ts";
+import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
+import { waitForDeletions } from "./pending-deletions.ts";
+
+type PruneFlags = {
+  readonly detach: boolean;
+  readonly timeout?: number;
+  readonly all: boolean;
+  readonly force: boolean;
+  readonly node?: string;
+  readonly yes: boolean;
+};
+
+/** davit volume prune [VOLUME…] */
+export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
+  docs: {
+    brief: "delete old copies of data; with --all also volumes that no service uses",
+    fullDescription:
+      "Without a name, it deletes only the old copies that davit volume move has left. Other old data may have writes that the current data lacks, as after a promotion, an import or a restore. To delete that, name its volume. The command lists what it will delete, and asks.",
+  },
+  parameters: {
+    positional: {
+      ...variadicRefArgument("VOLUME", "delete the old data of these volumes only", completeVolumeNames),
+      minimum: 0,
+    },
+    flags: {
+      all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
+      force: {
+        kind: "boolean",
+        brief:
+          "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
+        default: false,
+      },
+      node: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "delete only the old copies on this node",
+        placeholder: "NODE",
+      },
+      yes: { kind: "boolean", brief: "do not ask", default: false },
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
+    },
+    aliases: { a: "all", y: "yes" },
+  },
+  async func({ all, force, node, yes, detach, timeout }, ...refs) {
+    if (all && node !== undefined)
+      throw new DavitError("invalid_input", "--all deletes whole volumes, so it cannot be used with --node", {
+        hint: "leave out one of them",
+      });
+    const client = await this.client();
+    const options = { all, force, node, names: await resolveNames(this, refs) };
+    const pruneInput = await readPruneInput(this);
+    if (node !== undefined && !pruneInput.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
+      throw new DavitError("not_found", `no volume has an old copy on '${node}'`, {
+        hint: "davit volume ls shows the old copies and the names of their nodes",
+      });
+    const selection = selectForPrune(pruneInput, options);
+    const { unused, withStaleData, notes } = selection;
+    for (const note of notes) printInfo(this, note);
+    if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
+    printPruneList(this, pruneInput, { unused, withStaleData });
+    if (
+      !yes &&
+      !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
+    )
+      return printInfo(this, "nothing was changed");
+    // While the question was open, a node may have failed, or a promotion may have left another outdated copy.
+    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), options)))
+      throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
+        hint: "run the command again",
+      });
+    const earlier = detach ? [] : await cancelledDeletions(this);
+    for (const { id, oldOn = [], keepsOtherCopies } of withStaleData)
+      for (const query of keepsOtherCopies === true ? oldOn.map((name) => ({ node: name })) : [{}])
+        await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id, ...query });
+    for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
+    const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
+    if (detach) return;
+    await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
+    await checkNoneCancelled(this, names, earlier.at(-1)?.seq);
+  },
+});
+
+const OWN_WRITES_WARNING = "\n  warning: it may have writes that exist nowhere else";
+
+function printPruneList(
+  context: CliContext,
+  pruneInput: PruneInput,
+  { unused, withStaleData }: Omit<PruneSelection, "notes">,
+): void {
+  const { sizes, nowMs } = pruneInput;
+  for (const volume of withStaleData) {
+    const { name, oldOn = [], lastUsed } = volume;
+    for (const node of oldOn) {
+      const note = isNodeReady(pruneInput, node) ? "" : " (the node is down)";
+      const warning = nodesWithOwnWrites(pruneInput, volume).includes(node) ? OWN_WRITES_WARNING : "";
+      const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
+      printResult(
+        context,
+        `old copy of ${name} on ${node}: ${size}${note}${warning}${sizeWarning(pruneInput, name, name, node)}`,
+      );
+    }
+  }
+  for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
+    const locations = [...nodes, ...removedNodes, ...(copy?.at === undefined ? [] : [copy.node]), ...oldOn].map(
+      (node) => `${renderSize(sizes, name, node)} on ${node}`,
+    );
+    const size = withNotes(
+      locations.join(", ") || "no data",
+      replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
+    );
+    const warning =
+      replaced === undefined ? "" : OWN_WRITES_WARNING + sizeWarning(pruneInput, replaced.volume, name, nodes[0]);
+    printResult(context, `volume ${name}: ${size}${warning}`);
+  }
+}
