@@ -9,12 +9,13 @@ import type {
   TaskExecOptions,
   TaskLogOptions,
 } from "../api/backend.ts";
-import type { CommandContext } from "../core/commands/command.ts";
+import type { Command, CommandContext } from "../core/commands/command.ts";
 import { withinLimits } from "../core/commands/limits.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
+import { guardDisputedNames } from "../core/confinement/disputed-names.ts";
 import { guardSharedNames } from "../core/confinement/shared-names.ts";
 import { guardTokenContent } from "../core/confinement/token-content.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -132,9 +133,8 @@ export function createBackend(input: BackendInput): Backend {
     revision: () => queue.revision,
     epoch: () => input.epoch,
     nowMs: () => clock.nowMs(),
-    mutate: (command) =>
-      queue.commit((state) => withinLimits(guardSharedNames(guardTokenContent(command)))(state, context())),
-    dryRun: (command) => withinLimits(guardSharedNames(guardTokenContent(command)))(queue.state, context()).result,
+    mutate: (command) => queue.commit((state) => guarded(command)(state, context())),
+    dryRun: (command) => guarded(command)(queue.state, context()).result,
     auditDeniedRequest: (entry) => input.auditLog.add(entry),
     onChange: (listener) => coordinator.onChange(listener),
     events: (sinceSeq, limit) => store.events(sinceSeq, limit),
@@ -508,4 +508,9 @@ async function waitForDrain(
     }
     await clock.sleep(DRAIN_POLL_INTERVAL_MS);
   }
+}
+
+/** Adds the checks that hold for the commands of all callers. */
+function guarded<Result>(command: Command<Result>): Command<Result> {
+  return withinLimits(guardDisputedNames(guardSharedNames(guardTokenContent(command))));
 }

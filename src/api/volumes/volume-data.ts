@@ -241,6 +241,8 @@ async function receiveVolume(
   checkNoOtherData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
   if (upload.deletePrevious !== undefined)
     checkDeletesOnlyCurrentData(backend.world().state, { volume, node }, `cannot import ${volume.name}`);
+  // The upload may delete the present data, so whatever would refuse the commit must do so first.
+  backend.dryRun(importVolume({ ...input, node: node.id }));
   const release = nodeStreamLimits.acquire(actor, node);
   const imported = await unpack(deps, node.id, volume, upload).finally(release);
   try {

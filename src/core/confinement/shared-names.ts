@@ -43,7 +43,7 @@ export function guardSharedNames<Result>(command: Command<Result>): Command<Resu
       ...(newVolumes.length === 0 ? [] : stacks.flatMap((stack) => inheritedData(before, stack, newVolumes))),
     ];
     const distinct = [...new Map(clashes.map((clash) => [`${clash.kind} ${clash.name}`, clash])).values()];
-    const errors = distinct.map((clash) => errorOf(clash, outcome.isConfined === true));
+    const errors = distinct.map((clash) => nameClashError(clash, outcome.isConfined === true));
     throwIfInvalid(distinct.length === 1 ? `use ${errors[0]?.where}` : "use these names", errors);
     return outcome;
   };
@@ -57,7 +57,7 @@ function writtenObjects(change: Change): readonly (NamedObject & { readonly stac
 }
 
 /** Returns the stacks that a confined token can change. An ended token counts too, because its services run on. */
-function confinedStacks(state: State): readonly string[] {
+export function confinedStacks(state: State): readonly string[] {
   if (!state.userToken.values().some(({ confined }) => confined)) return [];
   // The tasks of a removed service may still be running.
   const specs = [...state.serviceVersion.values()].map(({ spec }) => spec);
@@ -178,7 +178,7 @@ function withoutAntiAffinity(spec: ServiceSpec): ServiceSpec {
 }
 
 /** A confined caller must not learn which stack is in the way. */
-function errorOf({ kind, name, message, hint }: Clash, isConfined: boolean): ValidationError {
+export function nameClashError({ kind, name, message, hint }: Clash, isConfined: boolean): ValidationError {
   const texts = isConfined
     ? { message: "that name is in use outside the stack", hint: "choose another name, or ask an admin" }
     : { message, hint };

@@ -1,0 +1,133 @@
+// A name such as `shop_a_data` fits the stacks `shop` and `shop_a`, and may have changed hands since the coordinator's
+// backup. After a restore, a confined stack's service can then use an object that is recorded as somebody else's. davit
+// cannot tell who is right. So the service keeps running, and nobody can put anything into the object. Pure.
+
+import { throwIfInvalid, type ValidationError } from "../commands/checks/validation-error.ts";
+import type { Command } from "../commands/command.ts";
+import { itemsMissingAfterRestore } from "../commands/restore.ts";
+import { mayBeTokenVersion } from "../facts/confined-stacks.ts";
+import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
+import { hasTerminated } from "../facts/tasks.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { grantOf, isGranted, renderGrants } from "../model/grants.ts";
+import type { Change, ServiceVersion } from "../model/records.ts";
+import { secretUses } from "../model/secret.ts";
+import type { ServiceSpec } from "../model/service-spec.ts";
+import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
+import { versionsInUse } from "./missing-grants.ts";
+import { confinedStacks, nameClashError } from "./shared-names.ts";
+import { StackScope } from "./stack-scope.ts";
+
+type DataObject = { readonly kind: "volume" | "secret"; readonly name: string };
+/** `userStack` is set if a service of that stack starts to use the object. */
+type AffectedObject = DataObject & { readonly userStack?: string | undefined };
+
+/** Makes a command throw `conflict` if it claims, fills or starts to use an object whose name is disputed. */
+export function guardDisputedNames<Result>(command: Command<Result>): Command<Result> {
+  return (before, context) => {
+    const outcome = command(before, context);
+    const stacks = outcome.changes.length === 0 ? [] : confinedStacks(before);
+    if (stacks.length === 0) return outcome;
+    const after = copyState(before);
+    applyChanges(after, outcome.changes);
+    const affected: readonly AffectedObject[] = [
+      ...outcome.changes.flatMap((change) => affectedObjects(before, after, change)),
+      ...releasedVolumes(before, after),
+    ];
+    const errors = stacks.flatMap((stack) => {
+      const objects = affected.filter(({ name, userStack }) => name.startsWith(`${stack}_`) && userStack !== stack);
+      return objects.length === 0 ? [] : disputeErrors(after, stack, objects, outcome.isConfined === true);
+    });
+    throwIfInvalid(errors.length === 1 ? `use ${errors[0]?.where}` : "use these names", errors);
+    return outcome;
+  };
+}
+
+/** Returns what the change gives a new owner, new contents or a new user. */
+function affectedObjects(before: State, after: State, change: Change): readonly AffectedObject[] {
+  if (change.op !== "put") return [];
+  if (change.kind === "secret") {
+    const { id, name, value } = change.record;
+    return before.secret.get(id)?.value === value ? [] : [{ kind: "secret", name }];
+  }
+  if (change.kind === "service") {
+    const { id, version, stack } = change.record;
+    const objectsIn = (state: State, number = 0): readonly DataObject[] =>
+      objectsOf(state.serviceVersion.get(versionKey(id, number))?.spec);
+    const earlier = new Set(objectsIn(before, before.service.get(id)?.version).map(keyOf));
+    return objectsIn(after, version).flatMap((one) => (earlier.has(keyOf(one)) ? [] : { ...one, userStack: stack }));
+  }
+  return affectedVolumeIds(before, change)
+    .flatMap((id) => after.volume.get(id) ?? [])
+    .map((volume) => ({ kind: "volume", name: declaredVolumeName(volume) }));
+}
+
+function affectedVolumeIds(before: State, change: Extract<Change, { op: "put" }>): readonly string[] {
+  const { id } = change.record;
+  if (change.kind === "volume")
+    return [undefined, before.volume.get(id)?.stack].includes(change.record.stack) ? [] : [id];
+  if (change.kind === "volumeTransfer")
+    return change.record.from === undefined && !before.volumeTransfer.has(id) ? change.record.volumeIds : [];
+  if (change.kind !== "volumeBackup" || change.record.run?.kind !== "restore") return [];
+  return deepEqual(change.record.run, before.volumeBackup.get(id)?.run) ? [] : [id];
+}
+
+/** Returns the volumes on which a restored service has been waiting, and can now start. */
+function releasedVolumes(before: State, after: State): readonly DataObject[] {
+  const heldIn = (state: State): readonly string[] =>
+    itemsMissingAfterRestore(state).flatMap((item) =>
+      item.kind === "service" && after.service.has(item.serviceId ?? "") ? (item.heldVolumes ?? []) : [],
+    );
+  const released = new Set(heldIn(before)).difference(new Set(heldIn(after)));
+  return [...after.volume.values()]
+    .filter(({ name }) => released.has(name))
+    .map((volume) => ({ kind: "volume", name: declaredVolumeName(volume) }));
+}
+
+function disputeErrors(
+  state: State,
+  stack: string,
+  objects: readonly DataObject[],
+  isConfined: boolean,
+): readonly ValidationError[] {
+  const scope = new StackScope(state, stack);
+  const others = objects.filter((one) => scope.isOthers(one.kind, one.name) && !isGranted(scope.grants, keyOf(one)));
+  if (others.length === 0) return [];
+  const uses = versionsInUse(state, stack)
+    .filter((version) => mayBeTokenVersion(state, version) && mayRun(state, version))
+    .flatMap(({ spec }) => objectsOf(spec).map((object) => ({ key: keyOf(object), service: spec.name })));
+  const usesByKey = Map.groupBy(uses, ({ key }) => key);
+  return [...new Map(others.map((one) => [keyOf(one), one]))].flatMap(([key, object]) => {
+    const services = [...new Set(usesByKey.get(key)?.map(({ service }) => service))];
+    if (services.length === 0) return [];
+    const message = `the confined stack ${stack} uses it in ${services.join(", ")}, but does not own it and has no grant for it`;
+    const claim = object.kind === "volume" && scope.isUnclaimedVolume(object.name);
+    const hint = `run davit service rm ${services.join(" ")}, and wait until the tasks have stopped. ${claim ? `If the data belongs to ${stack}, deploy ${stack} instead. ` : ""}To share it: davit grant add ${stack} ${renderGrants([key])}`;
+    return [nameClashError({ ...object, message, hint }, isConfined)];
+  });
+}
+
+/** A confined token cannot start a stopped service or resume a job that lacks a grant. */
+function mayRun(state: State, { serviceId }: ServiceVersion): boolean {
+  const service = state.service.get(serviceId);
+  if (service !== undefined && service.stopped !== true && service.job?.suspended !== true) return true;
+  return state.task
+    .values()
+    .some(
+      (task) =>
+        task.serviceId === serviceId && task.nodeId !== undefined && !hasTerminated(state.taskStatus.get(task.id)),
+    );
+}
+
+function objectsOf(spec: ServiceSpec | undefined): readonly DataObject[] {
+  if (spec === undefined) return [];
+  const { container } = spec.template;
+  return [
+    ...container.mounts.flatMap((mount) => (mount.kind === "volume" ? { kind: mount.kind, name: mount.volume } : [])),
+    ...secretUses(container).map(({ secret }) => ({ kind: "secret", name: secret }) as const),
+  ];
+}
+
+function keyOf({ kind, name }: DataObject): string {
+  return grantOf(kind, name);
+}
