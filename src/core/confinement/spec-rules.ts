@@ -126,11 +126,19 @@ const portRule = fields<PortSpec>({
  * stacks, or send the programs of a host to this service.
  */
 function dnsNameRule(name: string, scope: StackScope): readonly RequiredGrant[] {
-  if (!name.includes(".")) return [];
   const host = name.toLowerCase();
+  if (host === "localhost") return [{ what: `has the reserved DNS name ${name}`, remedy: "choose another name" }];
+  if (!name.includes(".")) return [];
   const required = { what: `has the DNS name ${name}`, remedy: "choose a name without a dot" };
   if (!/^[a-z0-9-]+(\.[a-z0-9-]+)+$/.test(host)) return [required];
-  return [{ ...required, grant: grantOf("host", host), ...(scope.isServedOutside(host) && { isExact: true }) }];
+  const grant = grantOf("host", host);
+  if (!scope.isServedOutside(host)) return [{ ...required, grant }];
+  // Without a grant that covers the name, the token need not learn that somebody uses it.
+  const cause = isGranted(scope.grants, grant) && {
+    what: `${required.what}, which is also used outside the stack`,
+    remedy: "choose another name",
+  };
+  return [{ ...required, ...cause, grant, isExact: true }];
 }
 
 const templateRule = fields<TaskTemplate>({

@@ -155,3 +155,16 @@ test.each([
     expect(await client("GET /v1/grants")).toEqual([]);
   },
 );
+
+test("the refusal of a DNS name says if it is reserved, or if another stack serves it", async () => {
+  const serving = await setUp();
+  const refusalOf = (alias: string) =>
+    forbidden(deploy(serving.ci, stack({ networks: { default: { aliases: [alias] } } })));
+  await deploy(serving.client, stack(route("admin.ci.test"), {}, "blog"));
+  expect(await refusalOf("admin.ci.test")).not.toContain("outside the stack");
+  await grant(serving, "ci", "host=*.ci.test");
+  expect(await refusalOf("admin.ci.test")).toContain("also used outside the stack");
+  expect(await refusalOf("LocalHost")).toContain("reserved DNS name");
+  const named = stack({}, { services: { localhost: { image: "web:v1" } } });
+  expect(await forbidden(deploy(serving.ci, named))).toContain("reserved DNS name");
+});
