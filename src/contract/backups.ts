@@ -76,6 +76,8 @@ const snapshotSchema = z
     bytes: optional(integer),
     /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
+    /** Set if the `before` command did not run. `keep` counts such snapshots apart from the others. */
+    isBeforeSkipped: optional(z.literal(true)),
     /** Set if the snapshot may have data that the volume lacks. The retention policy (`keep`) does not remove it. */
     isKept: optional(z.literal(true)),
   })

@@ -16,7 +16,7 @@ import type {
 } from "../../core/protocol/backup-calls.ts";
 import type { PeerRoute, VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { AGENT_DIR, CONFIG_DIR, STATE_DIR, USER_HOME } from "../../ssh/paths.ts";
+import { AGENT_DIR, CONFIG_DIR, INSTALLED_DATA_DIR, STATE_DIR, USER_HOME } from "../../ssh/paths.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";
 import type { PeerPipe } from "./peer-pipes.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
@@ -24,6 +24,7 @@ import { installRestic, newestCommonFormat, requireRestic } from "./restic-insta
 /** Folders that cannot hold backups, each with what deletes its files. */
 const DELETED_FOLDERS: readonly (readonly [folder: string, deleter: string])[] = [
   ...[STATE_DIR, CONFIG_DIR, USER_HOME, AGENT_DIR].map((folder) => [folder, "davit node rm"] as const),
+  [INSTALLED_DATA_DIR, "the removal of the coordinator"],
   ["/var/lib/docker/tmp", "the next start of Docker"],
   ["/tmp", "the host's cleanup of temporary files"],
   ["/var/tmp", "the host's cleanup of temporary files"],

@@ -26,6 +26,8 @@ export type Snapshot = {
   readonly bytes?: number;
   /** True if the snapshot is from a failed backup and lacks files that could not be read. */
   readonly isIncomplete?: true;
+  /** True if the `before` command did not run, because no container was running. */
+  readonly isBeforeSkipped?: true;
   /** The ID of the volume that made it. Absent for davit 0.2.0, and for snapshots that were made with restic alone. */
   readonly volumeId?: string;
 };

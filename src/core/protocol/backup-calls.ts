@@ -159,6 +159,8 @@ export type BackupOperations = {
 
 /** The tag of a snapshot that is incomplete because some files could not be read. */
 export const INCOMPLETE_TAG = "davit-incomplete";
+/** The tag of a snapshot whose `before` command did not run. Its dump may be missing, outdated or cut off. */
+export const BEFORE_SKIPPED_TAG = "davit-before-skipped";
 
 /**
  * A snapshot names the volume that made it in an exclude pattern, which matches no file. A tag would not do, because the

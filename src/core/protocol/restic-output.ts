@@ -2,7 +2,7 @@
 
 import { indicatesRepositoryDamage } from "../facts/volume-backups.ts";
 import type { Snapshot } from "../model/volume-backup.ts";
-import { INCOMPLETE_TAG, VOLUME_ID_PATTERN_PREFIX } from "./backup-calls.ts";
+import { BEFORE_SKIPPED_TAG, INCOMPLETE_TAG, VOLUME_ID_PATTERN_PREFIX } from "./backup-calls.ts";
 
 /** The length of the IDs that restic shows. */
 const SHORT_ID_CHARS = 8;
@@ -48,6 +48,7 @@ function snapshotsOf(listed: readonly ListedSnapshot[], parseTime: (iso: string)
       atMs: parseTime(time),
       ...(summary?.total_bytes_processed === undefined ? {} : { bytes: summary.total_bytes_processed }),
       ...(tags.includes(INCOMPLETE_TAG) ? { isIncomplete: true } : {}),
+      ...(tags.includes(BEFORE_SKIPPED_TAG) ? { isBeforeSkipped: true } : {}),
       ...volumeIdOf(excludes),
     }))
     .sort((a, b) => a.atMs - b.atMs);

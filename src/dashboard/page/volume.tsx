@@ -192,7 +192,17 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
       filterTextOf={({ id, at }) => `${id} ${at}`}
       columns={{
         "Made at": ({ at }) => <DateTime at={at} />,
-        State: ({ isIncomplete }) => <Badge status={isIncomplete ? ["bad", "incomplete"] : ["good", "complete"]} />,
+        State: ({ isIncomplete, isBeforeSkipped }) => (
+          <Badge
+            status={
+              isIncomplete
+                ? ["bad", "incomplete"]
+                : isBeforeSkipped
+                  ? ["warn", "'before' did not run"]
+                  : ["good", "complete"]
+            }
+          />
+        ),
         Age: ({ at }) => <RelativeTime at={at} />,
         ID: ({ id }) => <code>{id}</code>,
         Size: ({ bytes }) => (bytes === undefined ? "unknown" : formatBytes(bytes)),

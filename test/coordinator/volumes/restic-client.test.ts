@@ -54,6 +54,7 @@ for last; do :; done
 case $1 in
   backup) echo "$@" >backup-args; id=0000000$(ls repo | wc -l); mkdir repo/$id; cp -a ${DATA} repo/$id; date -u +%FT%T.%NZ >repo/$id/time
     printf '%s\\n' "$@" | sed -n 's/^--exclude=\\(.*\\)/"\\1"/p' >repo/$id/excludes
+    printf '%s\\n' "$@" | sed -n 's/^--tag=\\(.*\\)/"\\1"/p' >repo/$id/tags
     (cd ${DATA}; sh ${host.root}/during-backup)
     echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":'$(find repo/$id/_data -type f -size +0 | wc -l)',"data_added":1}'
     [ ! -s errors ] || { cat errors >&2; exit 3; } ;;
@@ -597,6 +598,13 @@ test("backup hooks run only in a container of the named services, and the backup
   ]);
 });
 
+test("a backup whose `before` did not run is marked, and `keep` counts it apart from the others", async () => {
+  await backUpWithHooks("true");
+  await backUpWithHooks("true", { services: ["shop_web"] });
+  expect((await restic.listSnapshots(place)).map(({ isBeforeSkipped }) => isBeforeSkipped)).toEqual([undefined, true]);
+  expect(host.sh("cat forgot")).toContain("--group-by host,tags");
+});
+
 test("a failing `after` command fails the backup", async () => {
   await expect(backUpWithHooks("true", { after: ["false"] })).rejects.toThrow("after the backup failed");
   expect(hasForgotten()).toBe(false);
@@ -645,6 +653,7 @@ test("creating a backup repository on another node overwrites the leftovers of a
 test.each([
   ["/srv/../var/lib/davit/backups", "davit node rm deletes"],
   ["/var/lib/docker/tmp/backups", "the next start of Docker deletes"],
+  ["/var/lib/davit-coordinator/backups", "the removal of the coordinator deletes"],
   ["/var/tmp/backups", "cannot hold backups"],
 ])("a new backup repository is refused in a folder whose files get deleted: %s", async (path, reason) => {
   const repository = { kind: "directory", path } as const;

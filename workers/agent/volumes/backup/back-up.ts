@@ -10,6 +10,7 @@ import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backu
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
 import {
+  BEFORE_SKIPPED_TAG,
   type SnapshotRequest,
   type SnapshotResult,
   VOLUME_ID_PATTERN_PREFIX,
@@ -42,12 +43,12 @@ export async function backUp(
   await setAsideOutdatedSqliteCopies(path);
   const outsidePaths = await pathsOutsideVolume(host, volume);
   let flushedAtMs = Infinity;
-  const flushAndCreateSnapshot = async (): ReturnType<typeof createSnapshot> => {
+  const flushAndCreateSnapshot = async (isBeforeSkipped = false): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
     flushedAtMs = await timeBeforeFlush(host.clock);
     // The flush may report errors of other files on the same disk, which must not prevent this backup.
     await host.run(flushArgv(path), { signal });
-    return await createSnapshot(restic, path, readsAllFiles);
+    return await createSnapshot(restic, path, { readsAllFiles, isBeforeSkipped });
   };
   const hookInput = { volumeId: access.volumeId, volume, hooks, signal };
   const { result, ...hookMessages } = await withHooks(host, hookInput, flushAndCreateSnapshot).catch(
@@ -132,7 +133,7 @@ async function isVolumeEmpty(path: string): Promise<boolean> {
 async function createSnapshot(
   restic: Restic,
   path: string,
-  readsAllFiles: boolean,
+  { readsAllFiles, isBeforeSkipped }: { readonly readsAllFiles: boolean; readonly isBeforeSkipped: boolean },
 ): Promise<ReturnType<typeof parseBackupSummary> & { readonly readFailure?: string }> {
   const startedMs = restic.host.clock.nowMs();
   const errors: FileError[] = [];
@@ -144,6 +145,7 @@ async function createSnapshot(
     label,
     `--exclude=${VOLUME_ID_PATTERN_PREFIX}${volumeId}`,
     ...(readsAllFiles ? ["--force"] : []),
+    ...(isBeforeSkipped ? [`--tag=${BEFORE_SKIPPED_TAG}`] : []),
   ];
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
   const result = await restic.run(["backup", ...options, basename(path)], {

@@ -48,7 +48,7 @@ type ActionOutcome<Result> = { readonly result: Result; readonly beforeFailure?:
 export async function withHooks<Result>(
   host: BackupOperationDeps,
   { volumeId, volume, hooks, signal }: HookInput,
-  action: () => Promise<Result>,
+  action: (isBeforeSkipped?: boolean) => Promise<Result>,
 ): Promise<HookMessages & ActionOutcome<Result>> {
   const names = (["before", "after"] as const).filter((name) => hooks[name] !== undefined);
   if (names.length === 0) return { result: await action(), warnings: [], notes: [] };
@@ -56,7 +56,8 @@ export async function withHooks<Result>(
   if (id === undefined) {
     const reason = `no container of ${hooks.services.join(" or ") || "its stack"} runs with the volume`;
     const commands = `the '${names.join("' and '")}' command${names.length > 1 ? "s" : ""}`;
-    return { result: await action(), warnings: [`${commands} did not run, because ${reason}`], notes: [] };
+    const result = await action(hooks.before !== undefined);
+    return { result, warnings: [`${commands} did not run, because ${reason}`], notes: [] };
   }
   const container: HookContext = { host, id, signal, warnings: [], notes: [] };
   const before = hooks.before && (await withPipefail(container, "before", withFailureReport(container, hooks.before)));

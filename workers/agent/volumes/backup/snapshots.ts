@@ -79,8 +79,8 @@ export async function listExpiredSnapshots(restic: Restic, retention: Retention)
 }
 
 /**
- * Incomplete snapshots have a tag, and the policy is applied separately for each tag. An incomplete snapshot therefore
- * never takes the place of a complete one.
+ * Incomplete snapshots have a tag, and so do those without their `before` command. The policy is applied separately for
+ * each tag, so neither kind takes the place of a complete snapshot.
  */
 function policyArgs({ access }: Restic, retention: Retention): readonly string[] {
   const flags = Object.entries(retention).map(([name, count]) => `--keep-${name}=${count}`);
