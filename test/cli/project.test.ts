@@ -361,6 +361,27 @@ describe("habits from Docker Compose", () => {
     expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data" }]);
   });
 
+  test("`davit down -v` in another project with the same stack name and volume name removes nothing", async () => {
+    const { davit, cwd, running } = await project();
+    writeFileSync(
+      join(cwd, "compose.yaml"),
+      "services: { b: { image: b:v1, volumes: [data:/d] } }\nvolumes: { data: {} }",
+    );
+    expect((await davit("down -v -y --detach")).stderr).toContain("may belong to another project");
+    expect(await running()).toMatchObject({ shop_db: 1 });
+  });
+
+  test.each([
+    ["data:/d", "x-davit.copies: 2", "write it as a mapping: x-davit: { copies: … }"],
+    ["./data:/d", "x-davit: { copies: 2 }", "shop_data asks for a second copy, but no service mounts it"],
+    ["./data:/d", "x-davit: { backup: { repository: /b } }", "shop_data asks for backups, but no service mounts it"],
+  ])("a deployment warns that the mount %s is not protected by %s", async (mount, setting, warning) => {
+    const { davit, cwd } = await project();
+    const file = `services: { db: { image: db:v1, volumes: [${mount}] } }\nvolumes: { data: { ${setting} } }`;
+    writeFileSync(join(cwd, "compose.yaml"), file);
+    expect((await davit("deploy --dry-run")).stderr).toContain(warning);
+  });
+
   test("`davit down -v` keeps a volume that the Compose file marks as external, even before that file is deployed", async () => {
     const { davit, cwd, client } = await project();
     writeFileSync(

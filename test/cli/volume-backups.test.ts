@@ -234,6 +234,19 @@ test("before a volume's first backup, `volume snapshots` says how to make one in
   expect(cli.stderr).toContain("Access Key Id");
 });
 
+test("if a repository has lost its backups, `volume snapshots` names it and asks for its disk", async () => {
+  const { backend, client } = await shop();
+  const { volume, volumeBackup } = backend.model.state;
+  const lastBackup = { atMs: 1, snapshot: "a", bytes: 1 };
+  for (const { id } of volume.values()) volumeBackup.set(id, { id, repository: "/mnt/nas", lastBackup });
+  backend.snapshotsOf = () => {
+    throw new DavitError("unavailable", "unable to open config file: file does not exist");
+  };
+  const cli = new Harness({ client });
+  await cli.run("volume", "snapshots", "shop_data");
+  expect(cli.stderr).toMatch(/\/mnt\/nas does not have this volume's backups.*disk is mounted/);
+});
+
 test("when one volume's backup repository cannot be read, `volume snapshots` names that volume and still lists the backups of the others", async () => {
   const { backend, client } = await shop();
   const { volume, volumeBackup } = backend.model.state;
@@ -328,7 +341,7 @@ test("a warning of the last backup appears in its result, in `volume ls` and in 
   expect(cli.stdout.match(/before did not run/g)).toHaveLength(3);
 });
 
-test("if a constraint keeps the volume's service off the target node, `volume restore --node` warns before it asks for confirmation", async () => {
+test("if a constraint keeps the volume's service off the target node, `volume restore --node` warns before it asks for confirmation, and `volume adopt` warns too", async () => {
   const { backend, client } = await shop();
   for (const name of ["n2", "n3"]) backend.model.node(name);
   const constraints = [{ attribute: "node.hostname", operator: "!=", value: "n3" }] as const;
@@ -344,6 +357,11 @@ test("if a constraint keeps the volume's service off the target node, `volume re
   };
   expect(await messagesFor("n3")).toMatch(/warning: shop_store cannot run on n3, .* node.hostname != n3.*--yes/s);
   expect(await messagesFor("n2")).not.toContain("warning");
+  const cli = new Harness({ client });
+  await cli.run("service", "scale", "shop_store=0", "--detach");
+  backend.run(60_000);
+  await cli.run("volume", "adopt", "shop_data", "--node", "n3");
+  expect(cli.stderr).toContain("warning: shop_store cannot run on n3");
 });
 
 test.each([
@@ -379,3 +397,15 @@ test.each([[[]], [["--from", "/mnt/nas"]]])(
     expect(await warningsWith("aa")).not.toContain("skips");
   },
 );
+
+test("`volume snapshots` marks a backup without its `before`, and `volume restore` names the last one that had it", async () => {
+  const { backend, client } = await shop();
+  backend.snapshotsOf = () => [
+    { id: "aa", atMs: 1 },
+    { id: "bb", atMs: 2, isBeforeSkipped: true },
+  ];
+  const cli = new Harness({ client });
+  for (const verb of ["snapshots", "restore"]) await cli.run("volume", verb, "shop_data", "--from", "/mnt/nas");
+  expect(cli.stdout).toMatch(/aa .* ago\n.* bb .*'before' did not run/);
+  expect(cli.stderr).toContain("--snapshot aa");
+});

@@ -3,6 +3,7 @@
 import { expect, test } from "vitest";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { nextLineage } from "../../src/core/model/data-history.ts";
+import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
 import { deploy } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
@@ -146,4 +147,28 @@ test("`node rm` warns that volumes go on waiting for a node that has not answere
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("node", "rm", "n2", "--force");
   expect(cli.stderr).toMatch(/n2 may have the newest data of shop_data.*confirm-dead n2/);
+});
+
+test("`node rm` promises no new second copy of a volume whose current data is on a node that is down", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
+  backend.model.lose(N1);
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("node", "rm", "n2");
+  expect(cli.stderr).toContain("may be all that is left of shop_data");
+  expect(cli.stderr).not.toContain("makes a new one");
+});
+
+test("in a script, `node rm` also names the services that will stop", async () => {
+  const cli = new Harness({ client: (await serveShop()).client });
+  await cli.run("node", "rm", "n1");
+  expect(cli.stderr).toContain("these services stop until the host is added again");
+});
+
+test("the advice to use an old copy on a removed node says to add its host first", async () => {
+  const { backend, client } = await serveShop();
+  const advice = async () => recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: "shop_data" }), () => 0);
+  expect(await advice()).not.toContain("add its host");
+  backend.model.state.node.delete(N2);
+  expect(await advice()).toContain("first add its host again");
 });

@@ -163,3 +163,16 @@ test("`auto_promote` ends a restore that waits to put a backup on the node of th
   await backend.mutate(autoPromote(id, () => backend.world(), nowMs));
   expect([state.volumePin.get(id)?.nodeIds, state.volumeBackup.get(id)?.run]).toEqual([[N2], undefined]);
 });
+
+test("after a restore of the coordinator, a newer backup in the same repository counts as the last one", async () => {
+  const { backend, client, id } = await serveShop();
+  const lastBackup = { atMs: 1_000, snapshot: "old", bytes: 1 };
+  for (const [repository, snapshot] of [
+    ["n2:/b", "new"],
+    ["n2:/other", "old"],
+  ] as const) {
+    const newerBackup = { repository, snapshot: "new", atMs: 2_000 };
+    backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup, newerBackup });
+    expect((await client("GET /v1/volumes/{ref}", { ref: id })).backup).toMatchObject({ snapshot });
+  }
+});

@@ -30,9 +30,10 @@ import {
   isRepositoryMissing,
   isSameSnapshot,
   lastBackupWarnings,
+  missingRepositoryHint,
   newerBackupWarning,
 } from "../../core/facts/volume-backups.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
@@ -160,7 +161,9 @@ async function listSnapshots(
       nodeStreamLimits.during(actor, node, () => backend.volumeSnapshots(volume, node.id, { mayInstall })),
     );
   } catch (error) {
-    if (record.lastBackup !== undefined || !isRepositoryMissing(reasonOf(error))) throw error;
+    if (!(error instanceof DavitError) || !isRepositoryMissing(error.message)) throw error;
+    if (record.lastBackup !== undefined)
+      throw new DavitError(error.code, error.message, { hint: missingRepositoryHint(repository), cause: error });
     throw new DavitError("not_found", `${repository} has no backups of ${volume.name} yet`, {
       hint: `make one with davit volume backup ${volume.name}. If you expect backups there, check that their disk is mounted`,
       cause: error,
@@ -253,14 +256,20 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(warnings.length === 0 ? {} : { warnings }),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
-    ...(lastBackup === undefined
-      ? {}
-      : { lastAt: toIsoTime(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),
+    ...lastBackupFields(newerBackup?.repository === repository ? (newerBackup ?? lastBackup) : lastBackup),
     ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: toIsoTime(dueTimes.backup.atMs) }),
     ...(lastVerification === undefined ? {} : { verifiedAt: toIsoTime(lastVerification.atMs) }),
     ...(run === undefined ? {} : { run: runView(run) }),
     ...(failures.length === 0 ? {} : { failures }),
   };
+}
+
+/** The size is not known of a backup that a restored coordinator has only heard of from a node. */
+function lastBackupFields(
+  backup: { readonly atMs: number; readonly snapshot: string; readonly bytes?: number } | undefined,
+): Pick<VolumeBackupView, "lastAt" | "snapshot" | "bytes"> {
+  if (backup === undefined) return {};
+  return { lastAt: toIsoTime(backup.atMs), snapshot: backup.snapshot, ...optionalField("bytes", backup.bytes) };
 }
 
 function runView({

@@ -52,6 +52,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
   const staleNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
+  const oldOnRemoved = staleNodeIds.flatMap((nodeId) => (state.node.has(nodeId) ? [] : nodeName(state, nodeId)));
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
   const formerServices = services.length === 0 && ids.length > 0 ? formerServicesOf(state, volume) : [];
   const oldCopyWrites = writesInOldCopiesOf(state, volume).map(({ nodeId, sinceMs, untilMs }) => ({
@@ -74,6 +75,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...(ids.length > 1 && tiedNodeIds.length > 0 && { tiedTo: tiedNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(oldOnRemoved.length > 0 && { oldOnRemoved }),
     ...(otherDataNodeIds.length > 0 && { otherDataOn: otherDataNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(originalName === undefined
       ? {}

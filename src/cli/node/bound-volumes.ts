@@ -6,7 +6,7 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { warnOfUnmountedVolumes } from "../stack/unmounted-volumes.ts";
-import { warnOfHostFolders } from "../volume/host-folders.ts";
+import { warnOfHostFolders } from "../volume/node-change-warnings.ts";
 
 type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
@@ -50,7 +50,18 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
 export async function printAffectedData(context: CliContext, node: NodeView): Promise<void> {
   const client = await context.client();
   const { name } = node;
-  const copies = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);
+  const readyNames = (await client("GET /v1/nodes")).flatMap((one) => (one.presence === "ready" ? one.name : []));
+  const isLastCopy = ({ copy, isMissing, nodes }: VolumeView): boolean =>
+    copy?.at !== undefined && (isMissing === true || !nodes.some((one) => readyNames.includes(one)));
+  const { last = [], copies = [] } = Object.groupBy(
+    (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name),
+    (volume) => (isLastCopy(volume) ? "last" : "copies"),
+  );
+  for (const { name: volume } of last)
+    printInfo(
+      context,
+      `warning: the second copy on ${name} may be all that is left of ${volume}, whose current data is gone or on a node that is down. Before you retire the host, save it with davit volume promote ${volume} and davit volume move`,
+    );
   if (copies.length > 0)
     printInfo(
       context,

@@ -37,6 +37,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   const removedNode = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
   if (removedNode !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
     await client("DELETE /v1/removed-nodes/{ref}", { ref: removedNode.id });
+    if (options.volumes) printInfo(this, "warning: this deletes no volumes; use docker volume rm on the host");
     return printResult(
       this,
       `${ref} was already removed; davit now forgets it and no longer tries to clean up its host`,
@@ -49,7 +50,8 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   if (data !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(data, node);
   await printAffectedData(this, node);
   if (!options.volumes) await printUnusedData(this, node);
-  if (!yes && this.canPrompt && !(await confirmRemoval(this, node, data)))
+  await printConsequences(this, node, data);
+  if (!yes && this.canPrompt && !(await askYesNo(this, `Remove ${name} (${node.address}) from the cluster?`)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
   const removeInterruptListener = this.onInterrupt(() => abort.abort());
@@ -131,8 +133,8 @@ function throwIfDataExistsOnlyOnNode(input: PruneInput, { name, keptVolumes = []
     );
 }
 
-/** Explains what happens to the node's data, and asks for confirmation. `input` is given if the volumes are deleted. */
-async function confirmRemoval(context: CliContext, node: NodeView, input: PruneInput | undefined): Promise<boolean> {
+/** Explains what happens to the node's data. `input` is given if the volumes are deleted. */
+async function printConsequences(context: CliContext, node: NodeView, input: PruneInput | undefined): Promise<void> {
   const boundVolumes = await findBoundVolumes(context, node);
   if (boundVolumes.length > 0) {
     printInfo(
@@ -158,5 +160,4 @@ async function confirmRemoval(context: CliContext, node: NodeView, input: PruneI
       }
     }
   }
-  return await askYesNo(context, `Remove ${node.name} (${node.address}) from the cluster?`);
 }

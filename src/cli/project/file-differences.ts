@@ -46,6 +46,17 @@ function hasDerivedName({ folder }: VolumeSpec): boolean {
   return folder !== undefined && folder.isDevice !== true;
 }
 
+/** Whether the stack has services, and the Compose file has none of them. Two projects may have the same folder name. */
+export async function mayBeOtherProject(
+  context: CliContext,
+  flags: ProjectFlags,
+  services: readonly ServiceView[],
+): Promise<boolean> {
+  if (services.length === 0 || !(await hasComposeFile(context, flags))) return false;
+  const declared = new Set((await loadAllProfiles(context, flags))?.services.map(({ name }) => name));
+  return !services.some(({ name }) => declared.has(name));
+}
+
 /** Returns the names of the services whose mounted files differ from those on this machine. */
 export async function findServicesWithChangedConfigs(
   context: CliContext,

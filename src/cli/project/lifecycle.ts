@@ -10,7 +10,7 @@ import { isDetached } from "../poll.ts";
 import { hasAttemptFailed } from "../render/tasks.ts";
 import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
 import { withAcceptedVersion, withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "./file-differences.ts";
+import { findServicesWithChangedConfigs, findUndeclaredVolumes, mayBeOtherProject } from "./file-differences.ts";
 import {
   findServices,
   OPTIONAL_SERVICES_ARGUMENT,
@@ -205,6 +205,12 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     // After an earlier `down`, only the volumes are left.
     const services =
       stackVolumes.length > 0 ? await client("GET /v1/services", { stack }) : await findServices(this, flags, []);
+    if (volumes.length > 0 && (await mayBeOtherProject(this, flags, services)))
+      throw new DavitError(
+        "conflict",
+        `cannot delete the volumes of ${stack}: the stack has no service in common with this file, so it may belong to another project`,
+        { hint: `look at it with davit stack ps ${stack}. If you mean this stack: davit stack rm --volumes ${stack}` },
+      );
     const deleteDataClause =
       volumes.length === 0 ? "" : `, and delete the data of ${volumes.map(({ name }) => name).join(", ")}`;
     const serviceCountText = `${services.length} ${services.length === 1 ? "service" : "services"}`;

@@ -4,8 +4,14 @@
 import { buildCommand } from "@stricli/core";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { restoreDataWarnings, restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
-import { DAMAGE_ADVICE, isUnresolvedFailure, indicatesRepositoryDamage } from "../../core/facts/volume-backups.ts";
+import { restoreDataWarnings } from "../../core/facts/restore-warnings.ts";
+import {
+  DAMAGE_ADVICE,
+  isUnresolvedFailure,
+  indicatesRepositoryDamage,
+  isRepositoryMissing,
+  missingRepositoryHint,
+} from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
@@ -16,7 +22,7 @@ import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../render/units.ts";
 import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
-import { warnIfLeavingHostFolders } from "./host-folders.ts";
+import { warnIfLeavingHostFolders, warnOfUnmetConstraints } from "./node-change-warnings.ts";
 
 /** The maximum width of a failure message in a table. */
 const MAX_MESSAGE_COLUMNS = 60;
@@ -263,8 +269,8 @@ async function warnOfNewestBackup(
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
   for (const warning of backup?.warnings ?? []) printInfo(context, `warning about the newest backup: ${warning}`);
   const hasFailed = backup?.failures?.some(({ kind }) => kind === "backup") === true;
-  // A listing can take long, and after a successful backup it would show nothing newer.
-  if (backup?.lastAt !== undefined && backup.run?.kind !== "backup" && !hasFailed) return;
+  // A listing can take long, and after a backup without failures or warnings it would show nothing better.
+  if (backup?.lastAt !== undefined && backup.run?.kind !== "backup" && !hasFailed && !backup.warnings) return;
   const snapshots = await client("GET /v1/volumes/{ref}/snapshots", { ref, ...nodeField }).catch(() => undefined);
   if (snapshots !== undefined) warnOfSkippedSnapshot(context, snapshots);
   else if (hasFailed)
@@ -276,6 +282,13 @@ async function warnOfNewestBackup(
 
 /** If all snapshots are incomplete, the restore fails with its own advice. */
 function warnOfSkippedSnapshot(context: CliContext, snapshots: readonly SnapshotView[]): void {
+  const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
+  const withBefore = complete.findLast(({ isBeforeSkipped }) => isBeforeSkipped !== true);
+  if (withBefore !== undefined && withBefore !== complete.at(-1))
+    printInfo(
+      context,
+      `warning: the last backup whose 'before' command ran is ${withBefore.id} (${formatAge(withBefore.at, context.nowMs())} old). If you need the dump that it writes, run this command with --snapshot ${withBefore.id}`,
+    );
   const newest = snapshots.at(-1);
   if (newest?.isIncomplete !== true || snapshots.every(({ isIncomplete }) => isIncomplete === true)) return;
   printInfo(
@@ -294,15 +307,12 @@ async function warnOfTarget(context: CliContext, ref: string, node: string): Pro
     if (error instanceof DavitError && error.code === "not_found") return undefined;
     throw error;
   });
-  const placements = await Promise.all(
-    (volume?.services ?? []).map((service) => client("GET /v1/services/{ref}/explain", { ref: service })),
-  );
   const nodeName = (await client("GET /v1/nodes/{ref}", { ref: node })).name;
-  const dataWarnings =
-    volume === undefined ? [] : restoreDataWarnings(volume, await client("GET /v1/volumes"), nodeName);
-  for (const warning of [...restoreTargetWarnings(placements, node), ...dataWarnings])
+  if (volume === undefined) return;
+  await warnOfUnmetConstraints(context, volume, node);
+  for (const warning of restoreDataWarnings(volume, await client("GET /v1/volumes"), nodeName))
     printInfo(context, `warning: ${warning}`);
-  if (volume !== undefined) await warnIfLeavingHostFolders(context, volume, nodeName);
+  await warnIfLeavingHostFolders(context, volume, nodeName);
 }
 
 /** davit volume snapshots [VOLUME] */
@@ -378,12 +388,12 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
       "there are no backups yet: make one with davit volume backup VOLUME, or look in a repository with --from PLACE",
     );
   const nowMs = context.nowMs();
-  const tableRows = snapshots.map(({ volume, id, at, bytes, isIncomplete, isKept }) => [
+  const tableRows = snapshots.map(({ volume, id, at, bytes, isIncomplete, isBeforeSkipped, isKept }) => [
     volume,
     id,
     at.replace(/\.\d+Z$/, "Z"),
     bytes === undefined ? "-" : formatBytes(bytes),
-    `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isKept === true ? " (may be of earlier data: keep does not remove it)" : ""}`,
+    `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isBeforeSkipped === true ? " ('before' did not run)" : ""}${isKept === true ? " (may be of earlier data: keep does not remove it)" : ""}`,
   ]);
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
 }
@@ -445,10 +455,14 @@ async function waitForRun(
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
   if (failure === undefined && !hasSucceeded(requested, backup)) throw endedEarlyError(requested.run?.kind, ref);
   if (failure === undefined) return true;
-  const advice = indicatesRepositoryDamage(failure.message)
-    ? { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` }
-    : {};
+  // A restore may have read another repository than the volume's.
+  const advice = failureAdvice(failure.message, failure.kind === "restore" ? undefined : backup.repository);
   throw new DavitError("storage_failed", `${failure.kind} of ${ref}: ${failure.message}`, advice);
+}
+
+function failureAdvice(message: string, repository: string | undefined): { readonly hint?: string } {
+  if (indicatesRepositoryDamage(message)) return { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` };
+  return isRepositoryMissing(message) ? { hint: missingRepositoryHint(repository) } : {};
 }
 
 /** Whether a later request for a backup has taken the place of the requested backup, so that its result counts for both. */

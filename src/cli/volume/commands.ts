@@ -23,7 +23,7 @@ import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
 import { volumeUse } from "./use.ts";
 import { WAIT_FLAGS } from "../wait.ts";
-import { warnIfLeavingHostFolders } from "./host-folders.ts";
+import { warnIfLeavingHostFolders, warnOfUnmetConstraints } from "./node-change-warnings.ts";
 import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
 import { renderDeletions, waitForDeletions } from "./pending-deletions.ts";
 import { volumePrune } from "./prune.ts";
@@ -290,8 +290,10 @@ async function abandonData(this: CliContext, { node }: { readonly node?: string 
       this,
       `davit cannot tell whether the data now in use is that of the earlier backups, so backups of ${name} pause. If the data is right, run davit volume backup ${name} --force`,
     );
-  if (node !== undefined)
+  if (node !== undefined) {
     for (const target of volume.tiedTo ?? volume.nodes) warnIfNoKnownData(this, before, deletions, target);
+    await warnOfUnmetConstraints(this, before, node);
+  }
   printResult(
     this,
     node === undefined

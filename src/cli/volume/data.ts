@@ -17,7 +17,7 @@ import {
   WAIT_FLAGS,
   waitUnlessDetached,
 } from "../wait.ts";
-import { warnIfLeavingHostFolders } from "./host-folders.ts";
+import { warnIfLeavingHostFolders } from "./node-change-warnings.ts";
 
 const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
 const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };

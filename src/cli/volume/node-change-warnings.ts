@@ -1,7 +1,9 @@
-// Warns of the writable host folders that services leave behind when a command takes them to another node.
+// Warns when a command takes services to another node: of the writable host folders that they leave behind, and of
+// constraints that the node does not meet.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { writableHostFolders } from "../../core/commands/checks/check-host-folders.ts";
+import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
@@ -31,4 +33,16 @@ function skipIfNotFound(error: unknown): never[] {
 export async function warnIfLeavingHostFolders(context: CliContext, volume: VolumeView, target: string): Promise<void> {
   const { nodes, tiedTo = nodes, services = [] } = volume;
   if (tiedTo.length > 0 && !tiedTo.includes(target)) await warnOfHostFolders(context, services, tiedTo.join(", "));
+}
+
+export async function warnOfUnmetConstraints(
+  context: CliContext,
+  { services = [] }: VolumeView,
+  node: string,
+): Promise<void> {
+  const client = await context.client();
+  const placements = await Promise.all(
+    services.map((ref) => client("GET /v1/services/{ref}/explain", { ref }).catch(skipIfNotFound)),
+  );
+  for (const warning of restoreTargetWarnings(placements.flat(), node)) printInfo(context, `warning: ${warning}`);
 }

@@ -8,7 +8,7 @@ import { type CliContext, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
-import { warnIfLeavingHostFolders } from "./host-folders.ts";
+import { warnIfLeavingHostFolders } from "./node-change-warnings.ts";
 
 /** davit volume use VOLUME [--node NODE] */
 export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: string }, [string], CliContext>({

@@ -235,6 +235,9 @@ export class ComposeReader {
           keyPath,
           "is not allowed here: use it in a service, a volume or a secret, or at the top level of the file",
         );
+    } else if (key.startsWith(`${EXTENSION}.`)) {
+      const nested = `${EXTENSION}: { ${key.split(".")[1]}: … }`;
+      this.reportWarning(at, keyPath, `is an extension field that davit ignores; write it as a mapping: ${nested}`);
     } else if (closestMatch(key, [EXTENSION]) !== undefined) {
       this.reportWarning(at, keyPath, `is an extension field that davit ignores; did you mean ${EXTENSION}?`);
     }

@@ -81,12 +81,18 @@ export function hasUnreportedVolumes(state: State, id: NodeId): boolean {
 }
 
 function checkIsNewHost(state: State, { name, address, hostKey, edge }: NewNode): void {
+  const { unreportedHosts = [] } = clusterOf(state);
+  const hasJoinedAfterBackup = unreportedHosts.some(
+    (host) => host.hasJoinedAfterBackup === true && (host.host === address.host || host.name === name),
+  );
   for (const other of state.node.values()) {
     const isAtSameAddress =
       other.address.host === address.host && other.address.port === address.port && other.edge?.site === edge?.site;
     if (isAtSameAddress && other.hostKey === hostKey)
       throw new DavitError("already_exists", `cannot join ${address.host}: it is already node ${other.name}`, {
-        hint: `davit node inspect ${other.name}`,
+        hint: hasJoinedAfterBackup
+          ? `the restored coordinator still has the host's earlier record. Remove it with davit node rm --force ${other.name}, which keeps the volumes, and add the host again`
+          : `davit node inspect ${other.name}`,
       });
     if (other.name === name)
       throw new DavitError("already_exists", `cannot join ${address.host}: there is already a node '${name}'`, {

@@ -47,6 +47,11 @@ export function isRepositoryMissing(resticError: string): boolean {
   return resticError.includes("unable to open config file") && NO_REPOSITORY_PATTERN.test(resticError);
 }
 
+/** restic's own error names the node that ran it and an internal address, but not the repository as the user knows it. */
+export function missingRepositoryHint(repository = "the repository"): string {
+  return `${repository} does not have this volume's backups. Check the path, and that its disk is mounted`;
+}
+
 export function indicatesRepositoryDamage(message: string): boolean {
   return DAMAGE_PATTERN.test(message);
 }

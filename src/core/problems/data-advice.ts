@@ -19,7 +19,7 @@ type RecoveryOption = { readonly text: string; readonly at: string | undefined; 
  * `davit volume restore` and `davit volume adopt` commands. If `node` is absent, the user chooses the node.
  */
 export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: string): string {
-  const { name, copy, backup, oldOn = [], lastUsed = [], emptyOn = [] } = volume;
+  const { name, copy, backup, oldOn = [], oldOnRemoved = [], lastUsed = [], emptyOn = [] } = volume;
   const formatAge = (time: string): string =>
     formatRoundedDuration(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
   const copyOption = (command: string, copyNode: string, at: string | undefined, note: string): RecoveryOption => {
@@ -45,9 +45,9 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
     const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
     const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
-    options.push(
-      copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, `an old copy${lastUse}${comparison}`),
-    );
+    const firstStep = oldOnRemoved.includes(oldNode) ? "; first add its host again with davit node add" : "";
+    const note = `an old copy${lastUse}${comparison}${firstStep}`;
+    options.push(copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, note));
   }
   const recoveryOptions = [...options, ...replacedDataOptions(volume, formatAge)]
     .toSorted((a, b) => Number(a.isEmpty) - Number(b.isEmpty) || (b.at ?? "").localeCompare(a.at ?? ""))

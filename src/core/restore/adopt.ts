@@ -285,13 +285,14 @@ function reportNodeChanges(draft: AdoptionBuilder, routes: readonly RoutesSectio
   const nodes = routes.flatMap((section): readonly MeshNode[] => (section.kind === "mesh" ? section.nodes : []));
   if (nodes.length === 0) return;
   const { node: knownNodes } = draft.state;
+  // A host that was removed and added again gets both notes, and needs the removal first.
+  const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
+  for (const { id, name } of knownNodes.values())
+    if (!meshNodeIds.has(id))
+      draft.addNote(`${name} was removed after the backup was made. Remove it again: davit node rm --force ${name}`);
   for (const { nodeId, name, endpoint, site } of nodes)
     if (!knownNodes.has(nodeId))
       draft.addNote(
         `${name} (${endpoint.host}) joined after the backup was made. Add it again: ${addAgainCommand({ name, host: endpoint.host, site })}. ${ADD_AGAIN_WARNING}`,
       );
-  const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
-  for (const { id, name } of knownNodes.values())
-    if (!meshNodeIds.has(id))
-      draft.addNote(`${name} was removed after the backup was made. Remove it again: davit node rm --force ${name}`);
 }

@@ -280,3 +280,17 @@ test.each([
   node.sh(stage);
   expect(await sync("next")).toEqual(isKept ? { keptAs: "data.replaced-op" } : {});
 });
+
+test.each([
+  ["lacks its data", ["fresh"], true],
+  ["continues its data", ["a", "b"], false],
+])("the first sync onto an old copy marks it only after a loss of data (the sync %s)", async (_, writes, isMarked) => {
+  const node = newNode();
+  await copy(node, ["a"]);
+  await node.store.assignRole({ volume: "data", assignment: { role: "stale", supersededBy: { lineage: SECOND } } });
+  node.put("staging", writes);
+  const content = { kind: "copy", source: { ...SOURCE, lineage: SECOND }, copiedAtMs: 6 } as const;
+  const { keptAs } = await node.store.activate({ ...IMPORT, content, mayBeUnchanged: true, operationId: "sync" });
+  const kept = (await node.store.list()).filter(({ name }) => name === keptAs);
+  expect(kept.map(({ history }) => history?.keptBytes !== undefined)).toEqual([isMarked]);
+});

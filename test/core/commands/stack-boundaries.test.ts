@@ -185,7 +185,7 @@ describe("external volume without an owning stack", () => {
 describe("removal of a volume's backup and replica settings", () => {
   test.each([
     ["", "update its backups end, its second copy ends"],
-    [KEEP_ONE, "update its scheduled backups end, its second copy ends"],
+    [KEEP_ONE, "update its scheduled backups end (keep: last 3 → last 1), its second copy ends"],
   ])(
     "the deploy plan lists the backups and volume replicas that will stop when a volume's settings change to {%s}",
     (settings, step) => {

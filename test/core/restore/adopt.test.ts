@@ -3,6 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { mergeStatus } from "../../../src/core/assignments/merge-status.ts";
+import { addNode } from "../../../src/core/commands/add-node.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { removeService } from "../../../src/core/commands/services.ts";
@@ -289,8 +290,8 @@ describe("a coordinator that starts from a backup", () => {
     now.state.node.delete("n1");
     const { notes } = restored(now, backup);
     expect(notes).toEqual([
-      expect.stringMatching(/^n3 .* joined after the backup was made\. Add it again: davit node add root@/),
       expect.stringMatching(/^n1 was removed after the backup was made. Remove it again: davit node rm --force n1$/),
+      expect.stringMatching(/^n3 .* joined after the backup was made\. Add it again: davit node add root@/),
     ]);
   });
 });
@@ -437,3 +438,14 @@ test.each([
     expect(state.volume.size).toBe("stack" in owner ? 0 : 1);
   },
 );
+
+test("adding a host that joined again after the backup names the removal that must come first", () => {
+  const { state, nowMs } = clusterOf(1);
+  const node = state.node.get("n1") ?? expect.fail("no node");
+  const unreportedHosts = [{ name: "n1", host: node.address.host, hasJoinedAfterBackup: true }] as const;
+  for (const cluster of state.cluster.values()) state.cluster.set(cluster.id, { ...cluster, unreportedHosts });
+  const command = addNode(node, { volumeExistsByName: new Map(), hasVolumesOfOtherCluster: false });
+  expect(() => command(state, commandContext(nowMs))).toThrow(
+    expect.objectContaining({ hint: expect.stringContaining("davit node rm --force n1") }),
+  );
+});

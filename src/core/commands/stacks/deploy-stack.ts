@@ -16,7 +16,7 @@ import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { specOf } from "../versions.ts";
-import { backupWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings } from "./deploy-warnings.ts";
+import { protectionWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings } from "./deploy-warnings.ts";
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
@@ -41,6 +41,7 @@ import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import {
   deployVolume,
   findMountingServiceOutsideStack,
+  mayHaveOtherStacksData,
   describeKeptVolumes,
   describeVolumesOfOtherPreviews,
   removeStackVolume,
@@ -77,7 +78,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     removeServicesExcept(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
     const outcome = deploy.changeSet.finish(undefined);
-    const warnings = [...deploy.warnings, ...backupWarnings(state, outcome.changes, spec)];
+    const warnings = [...deploy.warnings, ...protectionWarnings(state, outcome.changes, spec)];
     const isResolved = (item: MissingItem): boolean =>
       isPartOfStack(item, spec.name) || isInDeployment(item, spec, secrets);
     const result = { stack: spec.name, steps: deploy.steps, warnings };
@@ -277,9 +278,7 @@ export function removeStack(input: {
       .filter(({ name }) => !earlierData.includes(name))
       .filter((volume) => !volume.external || findMountingServiceOutsideStack(deploy, volume) === undefined)
       .filter((volume) =>
-        input.volumes === "unshared"
-          ? !volume.external && findMountingServiceOutsideStack(deploy, volume) === undefined
-          : input.volumes,
+        input.volumes === "unshared" ? !volume.external && !mayHaveOtherStacksData(deploy, volume) : input.volumes,
       );
     const removedVolumes = withoutOldDataOfKeptVolumes(candidates);
     const keptVolumes = volumes.filter((volume) => !removedVolumes.includes(volume));

@@ -19,7 +19,7 @@ import {
 } from "../volumes/volume-settings.ts";
 import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
-import { mountsVolume } from "../volumes/volume-users.ts";
+import { formerServicesOf, mountsVolume } from "../volumes/volume-users.ts";
 
 /**
  * Creates or updates a volume. If no stack owns the volume, `configuredByStack` is the stack that manages its settings for
@@ -142,6 +142,14 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
     warnings.push(
       `volume ${spec.name} ${ownership}, so x-davit.backup and x-davit.copies have no effect here: set them in the file of stack ${settingsOwner}`,
     );
+}
+
+/** Whether a service of another stack mounts the volume, now or in a version to which it can roll back. */
+export function mayHaveOtherStacksData(deploy: DeployContext, volume: Volume): boolean {
+  return (
+    findMountingServiceOutsideStack(deploy, volume) !== undefined ||
+    formerServicesOf(deploy.state, volume).some(({ stack }) => stack !== deploy.stack)
+  );
 }
 
 /** Returns a service of another stack that mounts the volume, if there is one. */

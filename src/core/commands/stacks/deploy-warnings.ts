@@ -15,7 +15,7 @@ import { hostFolderWarning } from "../checks/check-host-folders.ts";
 import type { CommandContext } from "../command.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
-import { isMountedOnlyGlobally } from "../volumes/volume-users.ts";
+import { isMountedOnlyGlobally, mountsVolume } from "../volumes/volume-users.ts";
 
 /**
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
@@ -77,9 +77,11 @@ export function missingStandbyWarnings(
   });
 }
 
-/** Warns about volume backups that will not work once the deployment's `changes` are applied. */
-export function backupWarnings(before: State, changes: readonly Change[], spec: StackSpec): readonly string[] {
-  const names = new Set(spec.volumes.filter(({ backup }) => backup !== undefined).map(({ name }) => name));
+/** Warns about backups and second copies that will not work once the deployment's `changes` are applied. */
+export function protectionWarnings(before: State, changes: readonly Change[], spec: StackSpec): readonly string[] {
+  const names = new Set(
+    spec.volumes.filter(({ backup, copy }) => (backup ?? copy) !== undefined).map(({ name }) => name),
+  );
   if (names.size === 0) return [];
   const state = copyState(before);
   applyChanges(state, changes);
@@ -88,7 +90,15 @@ export function backupWarnings(before: State, changes: readonly Change[], spec: 
     .flatMap((volume) => [
       ...backupSettingsErrors(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
       ...globalBackupWarning(state, volume),
+      ...unmountedWarning(state, volume),
     ]);
+}
+
+/** A service that mounts `./data` by mistake gets another volume than `data`, without its protection. */
+function unmountedWarning(state: State, volume: Volume): readonly string[] {
+  if (volume.external || state.service.values().some((service) => mountsVolume(state, service, volume))) return [];
+  const protection = volume.backup === undefined ? "a second copy" : "backups";
+  return [`volume ${volume.name} asks for ${protection}, but no service mounts it: check the services' volumes`];
 }
 
 /** `backupSettingsErrors` sees the separate data of a global service only after its tasks have been placed. */

@@ -230,16 +230,18 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const hasChangedNode = switched.some(({ id }) => id === volume.id);
   const label = from === undefined && !hasChangedNode ? "its previous data" : `the old copy on ${nodeName(state, to)}`;
   const hasPreviousData = replacedNodeId !== to && state.volumePin.get(volume.id)?.isMissing !== true;
+  const expires = volume.expiresAtMs !== undefined && volume.predatesPreview !== true;
+  const until = `until ${expires ? "the preview expires or " : ""}you run davit volume prune`;
   const notes = [
     ...(hasChangedNode && hasPreviousData
       ? [`its previous data stays as an old copy on ${nodeName(state, replacedNodeId)}`]
       : []),
     ...(from !== undefined && volumeReplicaOf(state, volume.id)?.nodeId === to
       ? [
-          `${nodeName(state, from)} gets the second copy, and keeps its old copy as replaced data until you run davit volume prune ${volume.name}`,
+          `${nodeName(state, from)} gets the second copy, and keeps its old copy as replaced data ${until} ${volume.name}`,
         ]
       : []),
-    ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} until you run davit volume prune`]),
+    ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} ${until}`]),
     ...switched
       .filter(({ id }) => id !== volume.id)
       .map(({ name }) => `${name} goes back to its old copy on ${nodeName(state, to)}, because a service mounts both`),

@@ -124,5 +124,12 @@ function describeBackupChange({ backup: before }: Settings, { backup: after }: S
   if (deepEqual(before, after)) return undefined;
   if (after === undefined) return "its backups end";
   const endsSchedule = before?.schedule !== undefined && after.schedule === undefined;
-  return endsSchedule ? "its scheduled backups end" : "its backup settings changed";
+  const change = endsSchedule ? "its scheduled backups end" : "its backup settings changed";
+  if (before === undefined || deepEqual(before.keep, after.keep)) return change;
+  return `${change} (keep: ${describeRetention(before)} → ${describeRetention(after)})`;
+}
+
+function describeRetention({ keep = {} }: NonNullable<Settings["backup"]>): string {
+  const counts = Object.entries(keep).map(([period, count]) => `${period} ${count}`);
+  return counts.join(", ") || "all";
 }

@@ -109,3 +109,12 @@ test.each(["pr_data", "pr_data-0123abcd"])(
     expect(() => shop.run(withLifetime(stack, 60_000, deployStack(stack)))).toThrow("there is data under the name");
   },
 );
+
+test("the expiry of a preview keeps a volume that another stack has mounted until its last deployment", async () => {
+  const { shop } = await movedPreview(true);
+  const blogWith = (volume: string) => stackOf("blog", [serviceOf("blog", "web", { replicas: 1, volume })]);
+  shop.run(deployStack({ ...blogWith("data"), volumes: [{ ...volumeOf("blog", "data"), external: true }] }));
+  shop.run(deployStack(blogWith("blog_data")));
+  shop.run(removeExpiredPreview("shop"));
+  expect([shop.world.state.volume.size, shop.world.state.volumeDeletion.size]).toEqual([2, 0]);
+});

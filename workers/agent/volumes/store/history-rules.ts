@@ -190,6 +190,15 @@ export function mayDeleteExistingData(
 }
 
 /**
+ * Whether a sync replaces an old copy of the same data, as after a move to the replica's node. That copy is kept in any
+ * case. But it has served as the replica until now, so users must hear if the next one lacks most of its data.
+ */
+export function isSyncOntoOldCopy({ history }: VolumeData, { content, mayBeUnchanged }: ActivateRequest): boolean {
+  if (mayBeUnchanged !== true || content.kind !== "copy") return false;
+  return history?.role === "stale" && history.dataId === content.source.dataId;
+}
+
+/**
  * Whether the source of a copy lacks writes that the existing replica has, although no command has changed the source's
  * data. In that case the source's disk was reset to an earlier state, or somebody has replaced its data folder.
  */

@@ -24,6 +24,7 @@ import {
   activatedHistory,
   checkReplaceable,
   isSourceBehindReplica,
+  isSyncOntoOldCopy,
   historyWithRole,
   isDataGone,
   mayDeleteExistingData,
@@ -206,9 +207,11 @@ export class VolumeStore {
     const [staged, existing] = [await this.#open(request.staging), await this.#open(request.volume)];
     if (staged === undefined || existing === undefined || existing.folder.isEmpty) return undefined;
     const isSourceBehind = isSourceBehindReplica(existing, request);
-    if (!isSourceBehind && !mayDeleteExistingData(existing, request, false)) return undefined;
+    const isOldCopy = isSyncOntoOldCopy(existing, request);
+    if (!isSourceBehind && !isOldCopy && !mayDeleteExistingData(existing, request, false)) return undefined;
     const comparison = await disk.compareData(existing.volume, staged.volume);
-    const isChanged = existing.digest !== undefined && existing.digest !== (await disk.digestData(existing.volume));
+    const isChanged =
+      !isOldCopy && existing.digest !== undefined && existing.digest !== (await disk.digestData(existing.volume));
     if (!isSourceBehind && !mustKeepReplica({ ...comparison, isChanged }, await this.#keptReplicaSizes(request.volume)))
       return undefined;
     await disk.breakHardLinks(existing.volume, staged.volume);
