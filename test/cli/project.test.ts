@@ -382,6 +382,16 @@ describe("habits from Docker Compose", () => {
     expect((await davit("deploy --dry-run")).stderr).toContain(warning);
   });
 
+  test("`davit down -v` keeps the template of per-replica volumes that the file no longer has", async () => {
+    const { davit, cwd } = await project(
+      "services: { db: { image: db:v1, volumes: [data:/d] } }\nvolumes: { data: { x-davit: { per_replica: true } } }",
+    );
+    writeFileSync(join(cwd, "compose.yaml"), "services: { db: { image: db:v1 } }");
+    const { stdout, stderr } = await davit("down -v --detach");
+    expect(stdout).not.toContain("- volume");
+    expect(stderr).toContain("shop_data.1");
+  });
+
   test("`davit down -v` keeps a volume that the Compose file marks as external, even before that file is deployed", async () => {
     const { davit, cwd, client } = await project();
     writeFileSync(

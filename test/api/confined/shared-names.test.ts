@@ -168,3 +168,12 @@ test("the refusal of a DNS name says if it is reserved, or if another stack serv
   const named = stack({}, { services: { localhost: { image: "web:v1" } } });
   expect(await forbidden(deploy(serving.ci, named))).toContain("reserved DNS name");
 });
+
+test("an admin who creates a stack that a token's pattern covers is warned once, and the token is not", async () => {
+  const serving = await setUp();
+  const { ci } = await confinedTo(serving, "blog-pr*");
+  const warningsOf = async (client: typeof ci, name: string) => (await deploy(client, stack({}, {}, name))).warnings;
+  expect(await warningsOf(serving.client, "blog-prod")).toEqual([expect.stringContaining("token for blog-pr*")]);
+  for (const name of ["blog-prod", "blog", "ci"]) expect(await warningsOf(serving.client, name)).toEqual([]);
+  expect(await warningsOf(ci, "blog-pr1")).toEqual([]);
+});

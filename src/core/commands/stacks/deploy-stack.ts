@@ -2,6 +2,7 @@
 // Equivalent settings cause no change. Each step has a description and, if it changes something, an event. A dry run
 // returns the same steps. Pure.
 
+import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { MissingItem } from "../../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
@@ -16,7 +17,13 @@ import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { specOf } from "../versions.ts";
-import { protectionWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings } from "./deploy-warnings.ts";
+import {
+  protectionWarnings,
+  deployWarnings,
+  serviceWarnings,
+  missingStandbyWarnings,
+  patternTokenWarnings,
+} from "./deploy-warnings.ts";
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
@@ -68,7 +75,10 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
     deploy.warnings.push(...sharedVolumeWarnings(state, spec, spec.services), ...swappedVolumeWarnings(state, spec));
-    deploy.warnings.push(...missingStandbyWarnings(spec.services, context));
+    deploy.warnings.push(
+      ...missingStandbyWarnings(spec.services, context),
+      ...patternTokenWarnings(state, spec, context),
+    );
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
@@ -101,7 +111,10 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
     deploy.warnings.push(...serviceWarnings(state, spec.services), ...sharedVolumeWarnings(state, spec, allServices));
-    deploy.warnings.push(...missingStandbyWarnings(spec.services, context));
+    deploy.warnings.push(
+      ...missingStandbyWarnings(spec.services, context),
+      ...patternTokenWarnings(state, spec, context),
+    );
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
@@ -280,7 +293,10 @@ export function removeStack(input: {
       .filter((volume) =>
         input.volumes === "unshared" ? !volume.external && !mayHaveOtherStacksData(deploy, volume) : input.volumes,
       );
-    const removedVolumes = withoutOldDataOfKeptVolumes(candidates);
+    // The volumes of replicas cannot stay without their template.
+    const removedVolumes = withoutOldDataOfKeptVolumes(candidates).filter((volume) =>
+      perReplicaVolumesOf(state, volume).every((replica) => candidates.includes(replica)),
+    );
     const keptVolumes = volumes.filter((volume) => !removedVolumes.includes(volume));
     removeSecrets(deploy, removedVolumes);
     removeNamedConfigs(deploy);

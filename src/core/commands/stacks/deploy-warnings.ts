@@ -7,12 +7,14 @@ import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from
 import { tiedNodesOf } from "../../facts/tied-nodes.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
+import { matchesStack } from "../../model/stack-name.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
 import { portAddressWarnings } from "../published-ports.ts";
 import { hostFolderWarning } from "../checks/check-host-folders.ts";
 import type { CommandContext } from "../command.ts";
+import { isActiveToken } from "../tokens.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../volumes/volume-users.ts";
@@ -75,6 +77,22 @@ export function missingStandbyWarnings(
     if (leaseMs === undefined) return [];
     return `${name}: its tasks stop when no coordinator runs for ${leaseMs / 1_000} s, and the coordinator has no standby: davit standby add NODE`;
   });
+}
+
+/** Warns if somebody else creates a stack that a confined token's pattern covers, as `shop-pr*` covers `shop-prod`. */
+export function patternTokenWarnings(
+  state: State,
+  { name }: StackSpec,
+  { isConfined, nowMs }: CommandContext,
+): readonly string[] {
+  if (isConfined === true || state.service.values().some(({ stack }) => stack === name)) return [];
+  const patterns = [...state.userToken.values()]
+    .flatMap((token) => (isActiveToken(token, nowMs) ? (token.stack ?? []) : []))
+    .filter((pattern) => pattern !== name && matchesStack(pattern, name));
+  return [...new Set(patterns)].map(
+    (pattern) =>
+      `a confined token for ${pattern} has access to the new stack ${name}. If it must not, choose another name`,
+  );
 }
 
 /** Warns about backups and second copies that will not work once the deployment's `changes` are applied. */
