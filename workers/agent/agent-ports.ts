@@ -1,6 +1,7 @@
 // Defines the agent's dependencies (ports) and its identity.
 
 import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
+import type { TaskOwner } from "../../src/core/model/data-history.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../src/ports/container-engine.ts";
@@ -58,7 +59,7 @@ export type AgentPorts = {
    * nothing is checked.
    */
   readonly checkAndRecordVolumeUse?:
-    | ((volumes: readonly VolumeAssignment[], service?: string) => Promise<void>)
+    | ((volumes: readonly VolumeAssignment[], owner?: TaskOwner) => Promise<void>)
     | undefined;
   /** Called after a task's container has stopped: records that the task no longer uses the volumes. Never rejects. */
   readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;

@@ -291,7 +291,7 @@ async function createComponents(
       fetchImage: (reference, onProgress) => images.fetch(reference, onProgress),
       folders,
       listStoredImages: () => images.list(),
-      checkAndRecordVolumeUse: (volumes, service) => volumeStore.admitTask(volumes, service),
+      checkAndRecordVolumeUse: (volumes, owner) => volumeStore.admitTask(volumes, owner),
       releaseTask: (volumes) => volumeStore.releaseTask(volumes),
       logStore,
       issuerKeys,

@@ -35,7 +35,7 @@ const COMMAND_WITH_HIDDEN_NAME =
   /davit (?:service|volume|stack|secret|network|job|rollout|node|grant|image|logs|ps)(?: (?!or |and )[\w=/-]+){0,5}[ =]\(hidden\)(?:(?! or | and |[.,;:)](?: |$)).)*/g;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND =
-  /davit (standby add|node (add|update|label|activate|drain|confirm-dead)|secret create(?! --stack)|certificate (add|renew)|upgrade)|--from PLACE/;
+  /davit (standby add|node (add|update|label|activate|drain|confirm-dead)|secret create(?! --stack)|certificate (add|renew)|upgrade|restore --dismiss)|--from PLACE/;
 
 /** Returns the words of a text that could be names of objects. */
 export function namesIn(text: string): readonly string[] {
@@ -96,8 +96,8 @@ export function addressFilter(state: State, pattern: string): TextFilter {
 export const withAdminNotes: TextFilter = filterOf((text) => {
   const [command] = ADMIN_COMMAND.exec(text) ?? [];
   if (command === undefined) return text;
-  // The token can follow the advice before the "or".
-  const action = text.includes(`, or ${command}`) ? `use ${command}` : "do this";
+  // The token can follow the advice before the "or", and the advice to deploy after a restore.
+  const action = text.includes(`, or ${command}`) || command.endsWith("--dismiss") ? `use ${command}` : "do this";
   const exception = text.includes("davit secret create") ? ", except with --stack for a secret of its own" : "";
   return `${text} (ask an admin: a confined token cannot ${action}${exception})`;
 });

@@ -52,6 +52,8 @@ export class StackScope {
     if (!hasPrefix && kind !== "service" && kind !== "config") return false;
     const owners = this.#ownersOf(kind);
     if (owners.has(name)) return owners.get(name) === this.stack;
+    // The temporary service of `davit run` is named after the service that it copies.
+    if (kind === "service" && owners.get(name.replace(/-run-[0-9a-z]{6}$/, "")) === this.stack) return true;
     if (kind !== "config" && this.#reserved.names[kind].includes(name)) return false;
     return hasPrefix && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
   }

@@ -30,7 +30,10 @@ export function visibleState(state: State, pattern: string): State {
   hideTexts(visible, state, hide);
   add(
     "cluster",
-    [...state.cluster.values()].map((cluster) => visibleCluster(cluster, pattern)),
+    [...state.cluster.values()].map((cluster) => ({
+      ...visibleCluster(cluster, pattern),
+      ...visibleHolds(cluster, pattern, hide),
+    })),
   );
   add(
     "configFile",
@@ -150,6 +153,16 @@ function visibleCluster(cluster: Cluster, pattern: string): Cluster {
     ...(logRetention && { logRetention }),
     ...(nodesUnreportedSinceRestore && { nodesUnreportedSinceRestore }),
   };
+}
+
+/** Returns only those entries of a restore's record that keep the token's own services from starting. */
+function visibleHolds({ restore }: Cluster, pattern: string, hide: TextFilter): Pick<Cluster, "restore"> {
+  const missing = (restore?.missing ?? []).flatMap((item) =>
+    item.kind === "service" && item.heldVolumes !== undefined && matchesStack(pattern, item.stack)
+      ? { ...item, description: hide(item.description) }
+      : [],
+  );
+  return missing.length === 0 ? {} : { restore: { missing, uncheckedServices: [], uncheckedNodes: [] } };
 }
 
 function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }: Node): Node {

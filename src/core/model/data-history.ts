@@ -29,7 +29,7 @@ export type Lineage = {
 export type DataRole = "primary" | "replica" | "stale";
 
 /** The start of a task. All volumes of one task get the same time. */
-export type TaskStart = { readonly service: string; readonly atMs: number };
+type TaskStart = { readonly service: string; readonly atMs: number };
 
 export type DataHistory = {
   /** The name of the volume that the data belongs to. Replaced data is stored under another name. */
@@ -46,6 +46,11 @@ export type DataHistory = {
   readonly usedAtMs?: number;
   /** Each service's last start with this data, newest first. It shows a restored coordinator which volume a service uses. */
   readonly lastStarts?: readonly TaskStart[];
+  /**
+   * The stacks whose tasks have had this data, newest first, with "" for a service without a stack. Names do not tell
+   * that: `shop_a_db` can be a service of `shop` or of `shop_a`.
+   */
+  readonly stacks?: readonly string[];
   /**
    * How often the data has been read for a copy. A replica stores the count from the time it was copied. If the primary
    * data has a lower count, the primary's disk has gone back to an earlier state.
@@ -67,9 +72,14 @@ export type DataHistory = {
   readonly keptBytes?: number;
 };
 
-export function withTaskStart(history: DataHistory, start: TaskStart): DataHistory {
-  const others = (history.lastStarts ?? []).filter(({ service }) => service !== start.service);
-  return { ...history, lastStarts: [start, ...others].slice(0, MAX_LAST_STARTS) };
+/** Whose task starts. `service` is absent for `davit run`, whose mounts say nothing about those of a service. */
+export type TaskOwner = { readonly stack?: string | undefined; readonly service?: string | undefined };
+
+export function withTaskStart(history: DataHistory, { stack = "", service }: TaskOwner, atMs: number): DataHistory {
+  const stacks = [...new Set([stack, ...(history.stacks ?? [])])].slice(0, MAX_LAST_STARTS);
+  if (service === undefined) return { ...history, stacks };
+  const others = (history.lastStarts ?? []).filter((start) => start.service !== service);
+  return { ...history, stacks, lastStarts: [{ service, atMs }, ...others].slice(0, MAX_LAST_STARTS) };
 }
 
 /** Returns the lineage of a new generation that supersedes all `earlier` lineages. */

@@ -92,13 +92,12 @@ function hasOtherStacksData(state: State, inventories: Inventories, volume: Volu
   if (histories.length === 0) return false;
   if (generation !== undefined && histories.some(({ lineage }) => includesGeneration(lineage, generation)))
     return false;
-  const isOwnUser = (user: string): boolean => {
-    const service = state.service.values().find((other) => other.name === user);
-    if (service === undefined) return user.slice(0, user.lastIndexOf("_")) === volume.stack;
-    // Without a recorded history, the first user may be a service of another stack that shares the volume.
-    return service.stack === volume.stack || (generation === undefined && mountsVolume(state, service, volume));
-  };
-  const users = histories.flatMap(({ lastStarts = [] }) => lastStarts.map(({ service }) => service));
-  if (users.length > 0) return !users.some(isOwnUser);
+  // Without a recorded history, the first user may be a service of another stack that shares the volume.
+  const sharing = [...state.service.values()].filter(
+    (service) => generation === undefined && mountsVolume(state, service, volume),
+  );
+  const expected = new Set([volume, ...sharing].map(({ stack = "" }) => stack));
+  const users = histories.flatMap(({ stacks = [] }) => stacks);
+  if (users.length > 0) return !users.some((stack) => expected.has(stack));
   return hasConfinedWriter(state, volume.stack) && !fitsOneStack(name);
 }

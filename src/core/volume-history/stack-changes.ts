@@ -142,7 +142,7 @@ function findChangedMounts(state: State, inventories: Inventories, restore: Rest
   });
 }
 
-/** Returns the volumes that tasks have used, that the backup lacks, and whose name starts with that of a stack. */
+/** Returns the volumes that the backup lacks and that have a stack's prefix, unless only other stacks have used them. */
 function findUnknownVolumes(state: State, inventories: Inventories): readonly UnknownVolume[] {
   const [cluster] = state.cluster.values();
   const knownNames = new Set([
@@ -155,7 +155,9 @@ function findUnknownVolumes(state: State, inventories: Inventories): readonly Un
   return [...inventories.values()]
     .flatMap((inventory) => [...(inventory?.values() ?? [])])
     .flatMap(({ name, history }) => {
-      const stack = stacks.find((candidate) => name.startsWith(`${candidate}_`));
+      const stack = stacks.find(
+        (candidate) => name.startsWith(`${candidate}_`) && (history?.stacks?.includes(candidate) ?? true),
+      );
       const usedAtMs = history?.role === "primary" && history.volume === name ? history.usedAtMs : undefined;
       return knownNames.has(name) || stack === undefined || usedAtMs === undefined ? [] : { name, stack, usedAtMs };
     });

@@ -30,3 +30,23 @@ test("while a restored coordinator waits for a node, a confined token sees the h
   await ci("DELETE /v1/volumes/{ref}", { ref, data: true });
   expect(state.volumeDeletion.has(ref)).toBe(true);
 });
+
+test("after a restore, a confined token sees the hold on its own volume, and nothing of other stacks", async () => {
+  const { backend, ci } = await setUp();
+  await deploy(ci, WITH_DATA);
+  backend.run(10_000);
+  const { state } = backend.model;
+  const missing = [...state.service.values()].map(({ id: serviceId, name, stack: owner = "" }) => {
+    const description = `${name} last ran with shop_data`;
+    return { kind: "service", name, stack: owner, serviceId, description, heldVolumes: [`${owner}_data`] } as const;
+  });
+  const cluster = clusterOf(state);
+  state.cluster.set(cluster.id, {
+    ...cluster,
+    restore: { missing, uncheckedServices: ["shop_web"], uncheckedNodes: [] },
+  });
+  backend.notifyChange();
+  const status = JSON.stringify(await ci("GET /v1/status"));
+  expect(status).toContain("ci_x last ran with (hidden)");
+  expect(status).not.toContain("shop");
+});

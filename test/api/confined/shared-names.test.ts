@@ -2,6 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
+import { createOneOff } from "../../../src/core/commands/one-off.ts";
+import { confine } from "../../../src/core/confinement/confine.ts";
+import { commandContext } from "../../fakes/command-context.ts";
 import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
 import { deploy, refusal } from "../serving.ts";
 
@@ -176,4 +179,13 @@ test("an admin who creates a stack that a token's pattern covers is warned once,
   expect(await warningsOf(serving.client, "blog-prod")).toEqual([expect.stringContaining("token for blog-pr*")]);
   for (const name of ["blog-prod", "blog", "ci"]) expect(await warningsOf(serving.client, name)).toEqual([]);
   expect(await warningsOf(ci, "blog-pr1")).toEqual([]);
+});
+
+test("a token can run a command for its own service, although a later stack has the prefix of that name", async () => {
+  const serving = await setUp();
+  await deploy(serving.ci, stack({}, { services: { a_x: { image: "web:v1" } } }));
+  await confinedTo(serving, "ci_a");
+  const run = confine({ token: "ci", pattern: "ci" }, createOneOff("ci_a_x", { tty: false, env: {} }));
+  const { state, nowMs } = serving.backend.model;
+  expect(run(state, commandContext(nowMs)).result.name).toMatch(/^ci_a_x-run-/);
 });

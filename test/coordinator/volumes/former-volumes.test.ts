@@ -22,7 +22,7 @@ async function restored(last: string, isNodeReady: boolean): Promise<HistoryClus
   const backup = copyState(cluster.shop.world.state);
   const disk = cluster.disk("n1");
   if (!disk.entries.has(last)) disk.put(last, ["b"]);
-  await disk.store.admitTask([{ ...VOLUME, name: last }], "shop_db");
+  await disk.store.admitTask([{ ...VOLUME, name: last }], { stack: "shop", service: "shop_db" });
   await cluster.wait();
   cluster.setReady("n1", isNodeReady);
   await cluster.restore(backup);
@@ -93,19 +93,21 @@ test.each([
 );
 
 test.each([
-  ["blog_db", true],
-  ["shop_db", false],
-  ["shop_later", false],
+  ["blog_db", "blog", true],
+  ["shop_db", "shop", false],
+  ["shop_a_db", "shop", false],
+  ["shop_a_db", "shop_a", true],
+  [undefined, "shop_a", true],
 ])(
-  "a volume that was created again since the backup waits, and outlives its stack, if another stack has used it (%s)",
-  async (service, isReused) => {
+  "a volume that was created again since the backup waits, and outlives its stack, if another stack has used it (%s of %s)",
+  async (service, userStack, isReused) => {
     const cluster = new HistoryCluster();
     await cluster.write("a");
     const backup = cluster.backUp();
     const disk = cluster.disk("n1");
     disk.entries.delete("data");
     disk.put("data", ["later"]);
-    await disk.store.admitTask([{ ...VOLUME, name: "data" }], service);
+    await disk.store.admitTask([{ ...VOLUME, name: "data" }], { stack: userStack, service });
     await cluster.clock.advance(0);
     await cluster.restore(backup);
     const { hold, stack } = cluster.view();
@@ -128,7 +130,7 @@ test("an unused volume whose name another stack has reused loses its owner in a 
   const disk = cluster.disk("n1");
   disk.entries.delete("data");
   disk.put("data", ["later"]);
-  await disk.store.admitTask([{ ...VOLUME, name: "data" }], "blog_db");
+  await disk.store.admitTask([{ ...VOLUME, name: "data" }], { stack: "blog", service: "blog_db" });
   await cluster.clock.advance(0);
   for (const restore of [1, 2]) {
     await cluster.restore(backup);

@@ -451,18 +451,21 @@ test("davit reports a problem while a service has files in a VOLUME of its image
 });
 
 test.each([
-  ["shop_next", true],
-  ["wiki_data", false],
+  ["shop_next", "shop", true],
+  ["shop_dev_data", "shop_dev", false],
+  ["wiki_data", "wiki", false],
 ])(
   "after a coordinator restore, an idle service waits for a deployment if its stack has a newer volume that the backup lacks (%s)",
-  async (name, isHeld) => {
+  async (name, stack, isHeld) => {
     const cluster = await started();
     const backup = cluster.backUp();
     const restore = { missing: [], uncheckedServices: ["shop_db"], uncheckedNodes: [] };
     applyChanges(backup as MutableState, [{ op: "put", kind: "cluster", record: { ...clusterOf(backup), restore } }]);
     const { store } = cluster.disk("n2");
     cluster.disk("n2").put(name, ["a", "b"]);
-    await store.admitTask([{ name, driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false }]);
+    await store.admitTask([{ name, driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false }], {
+      stack,
+    });
     await cluster.wait();
     await cluster.restore(backup);
     expect(await cluster.write("c").then(String, String)).toContain(
@@ -491,7 +494,7 @@ test.each([
     for (const names of starts) {
       await cluster.disk("n1").store.admitTask(
         names.map((name) => ({ ...settings, name })),
-        service,
+        { stack: "shop", service },
       );
       await cluster.wait();
     }
@@ -507,7 +510,7 @@ test("a volume that a service has left is held even if the restore's warnings we
   const backup = cluster.backUp();
   cluster.disk("n1").put("other", ["a", "b"]);
   const other = { name: "other", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
-  await cluster.disk("n1").store.admitTask([other], "shop_db");
+  await cluster.disk("n1").store.admitTask([other], { stack: "shop", service: "shop_db" });
   await cluster.wait();
   expect(clusterOf(backup).restore).toBeUndefined();
   await cluster.restore(backup);

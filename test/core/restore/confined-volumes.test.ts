@@ -23,9 +23,9 @@ function withStack(service: ServiceSpec, isConfined = true): WorldModel {
 
 /** A Docker volume with data of `volume` that `users` have started with. */
 function stored(name: string, users: readonly string[], volume = name) {
-  const lastStarts = users.map((service) => ({ service, atMs: 1 }));
+  const stacks = users.map((service) => service.replace(/_db$/, ""));
   const lineage = { generation: name, supersedes: [] };
-  return { name, labels: {}, history: { volume, dataId: name, lineage, role: "primary", lastStarts } } as const;
+  return { name, labels: {}, history: { volume, dataId: name, lineage, role: "primary", stacks } } as const;
 }
 
 /** Lets n1 report these volumes to a restored coordinator, before n2 answers. Returns the volumes that the stack shop has then. */

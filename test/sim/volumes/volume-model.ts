@@ -47,7 +47,7 @@ export class VolumeModel extends BaseObserver {
         add: (name, hasLabels) =>
           disk.entries.has(name) || disk.put(name, [], hasLabels ? { "davit.cluster": CLUSTER_ID } : {}),
       };
-      host.admitTask = (volumes, service) => this.storeOf(host).admitTask(volumes, service);
+      host.admitTask = (volumes, owner) => this.storeOf(host).admitTask(volumes, owner);
       host.releaseTask = (volumes) => this.storeOf(host).releaseTask(volumes);
     }
   }

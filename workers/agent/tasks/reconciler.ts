@@ -7,6 +7,7 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskOwner } from "../../../src/core/model/data-history.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { ContainerEngine, ContainerRequest } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -78,7 +79,7 @@ export type ReconcilerContext = {
   readonly folders?: ExecuteContext["folders"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
   readonly checkAndRecordVolumeUse?:
-    | ((volumes: TaskAssignment["volumes"], service?: string) => Promise<void>)
+    | ((volumes: TaskAssignment["volumes"], owner?: TaskOwner) => Promise<void>)
     | undefined;
   /** Called after a task's container has stopped. Records that the task no longer uses its volumes. Never rejects. */
   readonly releaseTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
@@ -294,10 +295,10 @@ export class Reconciler {
   async #prepareTaskStart(taskId: TaskId): Promise<void> {
     const { assignments, checkAndRecordVolumeUse, fence } = this.#context;
     const assignment = assignments.tasks.get(taskId);
-    await checkAndRecordVolumeUse?.(
-      assignment?.volumes ?? [],
-      assignment?.isOneOff ? undefined : assignment?.serviceName,
-    );
+    await checkAndRecordVolumeUse?.(assignment?.volumes ?? [], {
+      stack: assignment?.stack,
+      service: assignment?.isOneOff ? undefined : assignment?.serviceName,
+    });
     // Create the task's cgroup again: a reboot deletes the cgroup, but not the container.
     if (assignment?.leaseMs !== undefined) await fence.registerTask(taskId);
   }

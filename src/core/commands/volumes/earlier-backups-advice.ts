@@ -16,5 +16,5 @@ export function describeBackupFailure(state: State, volume: Volume | undefined, 
   const grant = `volume=${volume.name}`;
   if (confinedPatternsOf(state, volume.stack).length === 0 || isGranted(grantsOf(state, volume.stack), grant))
     return message;
-  return `the volume is new to davit, but its repository has backups of an earlier volume named ${volume.name}. They may be another stack's, and a confined token has access to this volume. Give the volume another name. If the token may have that data, an admin can add the grant ${grant}`;
+  return `the volume is new to davit, but its repository has backups of an earlier volume named ${volume.name}. They may be another stack's, and ${volume.stack} has or had a confined token. Give the volume another name. If ${volume.stack} may have that data, an admin can run davit grant add ${volume.stack} ${grant}`;
 }

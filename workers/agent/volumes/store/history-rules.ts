@@ -141,13 +141,14 @@ export function activatedHistory(
     return { volume, dataId: operationId, lineage: content.lineage, role: "primary", usedAtMs: nowMs };
   if (content.kind === "unfinished")
     return { volume: content.volume, dataId: operationId, lineage: nextLineage(operationId), role: "stale" };
-  const { dataId, lineage, copyCount, lastStarts } = content.source;
+  const { dataId, lineage, copyCount, lastStarts, stacks } = content.source;
   return {
     volume,
     dataId,
     lineage,
     ...(copyCount === undefined ? {} : { copyCount }),
     ...(lastStarts && { lastStarts }),
+    ...(stacks && { stacks }),
     ...(folder.isEmpty ? {} : { hadFiles: true }),
     role: "replica",
     usedAtMs: content.copiedAtMs,

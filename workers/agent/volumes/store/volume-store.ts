@@ -2,7 +2,7 @@
 // is current. The store refuses to start tasks on outdated data. It also replaces a volume's data with staged data (new
 // data in a temporary volume), and preserves the old data. Each operation can be killed at any point and run again.
 
-import { type DataHistory, type TaskStart, withTaskStart } from "../../../../src/core/model/data-history.ts";
+import { type DataHistory, type TaskOwner, withTaskStart } from "../../../../src/core/model/data-history.ts";
 import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { isImageVolumeName } from "../../../../src/core/model/mounts.ts";
@@ -103,7 +103,7 @@ export class VolumeStore {
   }
 
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
-  async admitTask(volumes: readonly VolumeAssignment[], service?: string): Promise<void> {
+  async admitTask(volumes: readonly VolumeAssignment[], owner?: TaskOwner): Promise<void> {
     for (const { name, lineage, hadHistory, hadGeneration, mustExist } of volumes) {
       const assignment = {
         role: "primary",
@@ -115,7 +115,7 @@ export class VolumeStore {
       if (history === undefined)
         await this.#withLock(name, () => this.#ensureDataFolder({ volume: name, assignment }, mustExist));
     }
-    const start = service === undefined ? undefined : { service, atMs: this.#input.clock.nowMs() };
+    const start = owner && { owner, atMs: this.#input.clock.nowMs() };
     // The task does not wait for these times to be saved, because that would delay each wake-up.
     for (const { name } of volumes) void this.#saveLastUsed(name, start);
   }
@@ -322,14 +322,17 @@ export class VolumeStore {
   }
 
   /** Never rejects, so that a full disk does not keep a task from starting. */
-  async #saveLastUsed(name: string, start?: TaskStart): Promise<void> {
+  async #saveLastUsed(name: string, start?: { readonly owner: TaskOwner; readonly atMs: number }): Promise<void> {
     await this.#withLock(name, async () => {
       const opened = await this.#open(name);
       // For a replica, `usedAtMs` is the time at which the data was copied.
       if (opened?.history === undefined || opened.history.role === "replica") return;
       const { volume, history, ...data } = opened;
       const used = { ...history, usedAtMs: this.#input.clock.nowMs() };
-      await this.#files.write(volume, { ...data, history: start === undefined ? used : withTaskStart(used, start) });
+      await this.#files.write(volume, {
+        ...data,
+        history: start === undefined ? used : withTaskStart(used, start.owner, start.atMs),
+      });
     }).catch(() => undefined);
   }
 
