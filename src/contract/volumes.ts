@@ -105,6 +105,8 @@ const volumeSchema = z
         isOfEarlierData: optional(z.literal(true)),
         /** Set if this volume's data is gone, and a promotion would also set back volumes that still have theirs. */
         includesIntactVolumes: optional(z.literal(true)),
+        /** Set if other volumes are copied and promoted together with this one. */
+        includesOtherVolumes: optional(z.literal(true)),
         /** Why the last sync failed. Absent if it succeeded. */
         message: optional(text),
       }),

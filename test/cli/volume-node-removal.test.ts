@@ -172,3 +172,11 @@ test("the advice to use an old copy on a removed node says to add its host first
   backend.model.state.node.delete(N2);
   expect(await advice()).toContain("first add its host again");
 });
+
+test("`node rm` names a volume that has separate data on each node", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumePin.set(id, { id, nodeIds: [N1, N2] });
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("node", "rm", "n2");
+  expect(cli.stderr).toContain("keeps its own data of shop_data");
+});

@@ -4,10 +4,22 @@ import { expect, test } from "vitest";
 import { autoPromote } from "../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { nextLineage } from "../../src/core/model/data-history.ts";
-import { deploy } from "../api/serving.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { deploy, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";
+
+async function mountLogsToo(client: Serving["client"]): Promise<void> {
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const { container } = store.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+  await deploy(
+    client,
+    stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
+  );
+}
 
 test("a volume import that may delete the previous data is refused on a node that has only an outdated copy of the volume", async () => {
   const { backend, client, id } = await serveShop();
@@ -21,13 +33,7 @@ test("a volume import that may delete the previous data is refused on a node tha
 test("restoring a volume to another node warns that the volume's second copy is newer, and that the service's other volume stays behind", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
-  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
-  const { container } = store.template;
-  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
-  await deploy(
-    client,
-    stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
-  );
+  await mountLogsToo(client);
   backend.run(60_000);
   state.volumeReplica.set(id, {
     id,
@@ -175,4 +181,30 @@ test("after a restore of the coordinator, a newer backup in the same repository 
     backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup, newerBackup });
     expect((await client("GET /v1/volumes/{ref}", { ref: id })).backup).toMatchObject({ snapshot });
   }
+});
+
+test("replaced data whose service has another volume of the same moment comes back only while the service is stopped", async () => {
+  const { backend, client } = await serveShopWithReplacedData();
+  await mountLogsToo(client);
+  const { volume } = backend.model.state;
+  const replaced = volume.get("replaced") ?? expect.fail("no replaced data");
+  volume.set("logs", { ...replaced, id: asId("logs"), name: "shop_logs.replaced-1", originalName: "shop_logs" });
+  const cli = new Harness({ client });
+  await cli.run("volume", "use", replaced.name, "--detach");
+  expect(cli.stderr).toMatch(/cannot use .* shop_logs.replaced-1 is from the same moment\n.*davit stop shop_store/);
+  await cli.run("stop", "shop_store", "--detach");
+  await cli.run("volume", "use", replaced.name, "--detach");
+  expect(cli.stderr).toContain("warning: shop_logs.replaced-1 is from the same moment");
+});
+
+test("the advice for one of several volumes of a service promotes them all before it restores a backup", async () => {
+  const { backend, client, id } = await serveShop();
+  await mountLogsToo(client);
+  const { state, nowMs } = backend.model;
+  const volumeIds = [...state.volume.values()].map((one) => one.id);
+  state.volumeReplica.set(id, { id, volumeIds, nodeId: N2, snapshotAtMs: nowMs - 1 });
+  state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup: { atMs: nowMs, snapshot: "a", bytes: 1 } });
+  expect(recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)).toMatch(
+    /^run davit volume promote shop_data and then davit volume restore shop_data \(/,
+  );
 });

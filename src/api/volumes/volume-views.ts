@@ -174,6 +174,7 @@ function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
     ...(snapshotAtMs === undefined ? {} : { at: toIsoTime(snapshotAtMs) }),
     ...(hasEarlierData(replica) && { isOfEarlierData: true as const }),
     ...(goneIds.includes(id) && goneIds.length < volumeIds.length && { includesIntactVolumes: true as const }),
+    ...(volumeIds.length > 1 && { includesOtherVolumes: true as const }),
     ...optionalField("message", lastError),
   };
 }

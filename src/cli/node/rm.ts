@@ -72,7 +72,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   printResult(this, `removed ${name}`);
 }
 
-/** Names the data that the host may have, although no service uses it. */
+/** Names the data that the host may have, although no service waits for it. */
 async function printUnusedData(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const allVolumes = await client("GET /v1/volumes");
@@ -82,6 +82,9 @@ async function printUnusedData(context: CliContext, { name }: NodeView): Promise
       context,
       `warning: ${name} may have the newest data of ${namesOf(onHold)}. Volumes that wait for it go on waiting until you add the host again, or run davit node confirm-dead ${name}`,
     );
+  const perNode = allVolumes.filter(({ nodes }) => nodes.length > 1 && nodes.includes(name));
+  if (perNode.length > 0)
+    printInfo(context, `the host of ${name} keeps its own data of ${namesOf(perNode)}, which the other nodes lack`);
   const volumes = allVolumes.filter(({ oldOn }) => oldOn?.includes(name));
   if (volumes.length > 0)
     printInfo(

@@ -4,7 +4,9 @@
 
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { type CliContext, printResult } from "../context.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { isJobMode } from "../../core/model/service-spec.ts";
+import { type CliContext, printInfo, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
@@ -29,6 +31,7 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
     const body = node === undefined ? {} : { node };
     const client = await this.client();
     const volumesBefore = await client("GET /v1/volumes");
+    await checkStaysConsistent(this, volumesBefore, ref);
     const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
     const before = volumesBefore.find(({ id }) => id === volume.id);
     const [target] = volume.transfer === undefined ? (volume.tiedTo ?? volume.nodes) : [volume.transfer.to];
@@ -50,6 +53,39 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
     await waitForServicesOf(this, volume.id, waitFlags);
   },
 });
+
+/**
+ * Volumes that a service mounts together, such as a database and its log, must be from the same moment. Throws
+ * `conflict` if replaced data has such companions, and the services would start before those can be brought back too.
+ */
+async function checkStaysConsistent(context: CliContext, volumes: readonly VolumeView[], ref: string): Promise<void> {
+  const client = await context.client();
+  const { name, replaced } = await client("GET /v1/volumes/{ref}", { ref });
+  const original = volumes.find((volume) => volume.name === replaced?.volume);
+  if (original === undefined) return;
+  const related = relatedVolumes(volumes, original.id);
+  // The data that one operation has set aside has the same suffix.
+  const companions = related
+    .map((volume) => volume.name + name.slice(original.name.length))
+    .filter((other) => other !== name && volumes.some((volume) => volume.name === other));
+  if (companions.length === 0) return;
+  const reason = `${companions.join(", ")} ${companions.length === 1 ? "is" : "are"} from the same moment`;
+  const active = (await client("GET /v1/services"))
+    .filter(({ mode }) => !isJobMode(mode))
+    .filter(
+      ({ name: service, stopped, asleep, desired }) =>
+        stopped !== true && (desired > 0 || asleep === true) && original.services?.includes(service) === true,
+    );
+  if (active.length === 0)
+    return printInfo(
+      context,
+      `warning: ${reason}. Before you start the services, bring back what they need of that too`,
+    );
+  const names = active.map((service) => service.name).join(" ");
+  throw new DavitError("conflict", `cannot use ${name} alone while its services run: ${reason}`, {
+    hint: `run davit stop ${names}, then davit volume use for each that you need, then davit start ${names}`,
+  });
+}
 
 /** Returns the volume and those that can change their node with it, because a service mounts both. */
 function relatedVolumes(volumes: readonly VolumeView[], id: string): readonly VolumeView[] {

@@ -38,7 +38,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
       backup.lastAt === undefined
         ? `if ${backup.repository} has a backup`
         : `the last backup, ${formatAge(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""}`;
-    const text = `davit volume restore ${name} --node ${node ?? "NODE"} (${note})`;
+    const text = `${restoreCommand(volume, node)} (${note})`;
     options.push({ text, at: backup.lastAt, isEmpty: false });
   }
   for (const oldNode of oldOn) {
@@ -58,6 +58,13 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
       ? `run ${emptyCommand} (an empty volume: davit knows of no other copy and no backup)`
       : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${emptyCommand} (an empty volume)`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
+}
+
+/** A restore to another node would leave the services' other volumes behind, so a promotion must bring those first. */
+function restoreCommand({ name, copy }: VolumeView, node: string | undefined): string {
+  return node === undefined && copy?.at !== undefined && copy.includesOtherVolumes === true
+    ? `davit volume promote ${name} and then davit volume restore ${name}`
+    : `davit volume restore ${name} --node ${node ?? "NODE"}`;
 }
 
 /** These options have no time, because the data may be much older than its replacement. */
