@@ -33,7 +33,7 @@ import {
   missingRepositoryHint,
   newerBackupWarning,
 } from "../../core/facts/volume-backups.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
@@ -161,9 +161,7 @@ async function listSnapshots(
       nodeStreamLimits.during(actor, node, () => backend.volumeSnapshots(volume, node.id, { mayInstall })),
     );
   } catch (error) {
-    if (!(error instanceof DavitError) || !isRepositoryMissing(error.message)) throw error;
-    if (record.lastBackup !== undefined)
-      throw new DavitError(error.code, error.message, { hint: missingRepositoryHint(repository), cause: error });
+    if (record.lastBackup !== undefined || !isRepositoryMissing(reasonOf(error))) rethrowWithHint(error, repository);
     throw new DavitError("not_found", `${repository} has no backups of ${volume.name} yet`, {
       hint: `make one with davit volume backup ${volume.name}. If you expect backups there, check that their disk is mounted`,
       cause: error,
@@ -188,7 +186,9 @@ async function resolveSourceSnapshots(
   const source = resolveBackupSource(world.state, volume?.name ?? ref, from);
   const reader = readerNodeOf(world, source.volume, volume, node);
   const list = (): Promise<readonly Snapshot[]> => deps.backend.repositorySnapshots(source, reader.id);
-  const snapshots = await deps.nodeStreamLimits.during(actor, reader, list);
+  const snapshots = await deps.nodeStreamLimits
+    .during(actor, reader, list)
+    .catch((error: unknown) => rethrowWithHint(error, source.repository));
   return { source, snapshots, ...(volume && { volume }) };
 }
 
@@ -216,6 +216,11 @@ function readerNodeOf(world: World, name: string, volume: Volume | undefined, no
   throw new DavitError("unavailable", `no node answers that could read the backups of ${name}`, {
     hint: "see davit node ls",
   });
+}
+
+function rethrowWithHint(error: unknown, repository: string | undefined): never {
+  if (!(error instanceof DavitError) || !isRepositoryMissing(error.message)) throw error;
+  throw new DavitError(error.code, error.message, { hint: missingRepositoryHint(repository), cause: error });
 }
 
 function snapshotView({ atMs, volumeId: _volumeId, ...rest }: Snapshot): SnapshotView {

@@ -52,6 +52,8 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly requiredSnapshot?: string | undefined;
   /** Snapshots up to this time are kept, whatever the policy says. */
   readonly keepsAllUntilMs?: number | undefined;
+  /** Is asked right before old snapshots are removed. A restore may have been requested during the backup. */
+  readonly isRestorePending?: () => boolean;
   /** A password, in Base64, that must open the repository too. */
   readonly secondPassword?: string | undefined;
 };
@@ -219,6 +221,7 @@ async function backUp(
     minUnchangedFiles = 0,
     requiredSnapshot,
     keepsAllUntilMs,
+    isRestorePending,
     ...request
   }: BackupRequest,
 ): Promise<BackupOutcome> {
@@ -251,6 +254,7 @@ async function backUp(
   const { pauseReason, ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
   const isPaused =
     pauseReason !== undefined ||
+    isRestorePending?.() === true ||
     suggestsDataLoss(result, { minBytesForRetention, minUnchangedFiles, requiredSnapshot });
   const retention = isPaused ? {} : retentionPolicy;
   const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, keepsAllUntilMs);

@@ -49,6 +49,7 @@ import {
 import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import {
   isRepositoryMissing,
+  isRestorePendingFrom,
   failurePeriodOf,
   suggestsDataLoss,
   type PreviousBackup,
@@ -267,7 +268,7 @@ export class VolumeBackupController extends Controller {
       return;
     }
     const snapshot = await restic
-      .restore({ ...target, signal }, name, run.snapshot ?? "latest", run.deletableFingerprint)
+      .restore({ ...target, signal }, name, run.latestAtRequest ?? run.snapshot ?? "latest", run.deletableFingerprint)
       .finally(() => this.#input.onRestoreEnded(readiness.node.id));
     const repository = target.sourceVolumeName === name ? target.repositoryAsWritten : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
@@ -308,6 +309,7 @@ export class VolumeBackupController extends Controller {
       ...limits,
       secondPassword: hasSecondPassword ? undefined : this.#secondPasswordFor(volume, target),
       keepsAllUntilMs: keptBefore?.untilMs,
+      isRestorePending: () => isRestorePendingFrom(queue.state, volume),
       previousAtMs: lastBackup?.atMs,
       readsAllFiles: hasFailedVerification(record),
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,

@@ -2,6 +2,8 @@
 // damaged, and which failures still need attention. Pure.
 
 import { minUnchangedFilesOf } from "../model/data-history.ts";
+import type { Volume } from "../model/records.ts";
+import type { State } from "../model/world.ts";
 import type {
   BackupFailureCause,
   BackupNote,
@@ -49,7 +51,14 @@ export function isRepositoryMissing(resticError: string): boolean {
 
 /** restic's own error names the node that ran it and an internal address, but not the repository as the user knows it. */
 export function missingRepositoryHint(repository = "the repository"): string {
-  return `${repository} does not have this volume's backups. Check the path, and that its disk is mounted`;
+  return `${repository} does not have this volume's backups. Check the path and the volume's name, and that the disk is mounted`;
+}
+
+/** Whether a restore needs the volume's backups, also one into another volume. */
+export function isRestorePendingFrom({ volumeBackup }: State, volume: Pick<Volume, "id" | "name">): boolean {
+  return volumeBackup
+    .values()
+    .some(({ id, run }) => run?.kind === "restore" && (id === volume.id || run.source?.volume === volume.name));
 }
 
 export function indicatesRepositoryDamage(message: string): boolean {

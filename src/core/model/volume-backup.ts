@@ -44,6 +44,8 @@ export type BackupRun = {
   readonly replacedNodeId?: NodeId;
   /** For a restore: the id of the backup, or "latest". */
   readonly snapshot?: string;
+  /** What "latest" meant when a restore replaced a running backup. That backup may still save the damaged data. */
+  readonly latestAtRequest?: string;
   /** For a restore: the backups to read instead of the volume's own. */
   readonly source?: BackupSource;
   /**

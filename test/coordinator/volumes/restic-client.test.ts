@@ -185,6 +185,11 @@ test.each([
   expect(host.sh("stat -c %a outside/*; cat outside/a")).toBe("600\nmine");
 });
 
+test("a backup removes no old backup while a restore waits", async () => {
+  await restic.backUp(place, { ...OPTIONS, isRestorePending: () => true });
+  expect(hasForgotten()).toBe(false);
+});
+
 test("a backup that is much smaller than the last one removes no old backup", async () => {
   await restic.backUp(place, { ...OPTIONS, minBytesForRetention: 100 });
   expect(hasForgotten()).toBe(false);

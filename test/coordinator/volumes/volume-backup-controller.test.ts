@@ -49,6 +49,7 @@ class Scenario {
   keptIds: readonly string[] = [];
   listingError = "unable to open config file";
   restoredFrom: BackupTarget | undefined;
+  restoredSnapshot = "";
   foreignSnapshot: Snapshot | undefined;
   largerSnapshot: Snapshot | undefined;
   download = Promise.resolve();
@@ -94,6 +95,7 @@ class Scenario {
             keepsAllUntilMs,
             secondPassword,
             readsAllFiles,
+            isRestorePending,
           },
         ) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
@@ -108,6 +110,7 @@ class Scenario {
             this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
           await this.upload;
+          this.hasAppliedRetention &&= isRestorePending?.() !== true;
           return {
             snapshot: this.snapshots.at(-1)?.id ?? "",
             bytes: this.volumeBytes,
@@ -120,7 +123,8 @@ class Scenario {
             notes: [],
           };
         },
-        restore: async (target) => {
+        restore: async (target, _volume, snapshot) => {
+          this.restoredSnapshot = snapshot;
           this.restoredFrom = target;
           await this.download;
           await call("restore", target.secrets);
@@ -777,4 +781,18 @@ test("a much larger snapshot that a backup has found stays until the user forces
   expect(story.keptIds).toEqual(["a0"]);
   await story.backUp({ force: true });
   expect(story.keptIds).toEqual([]);
+});
+
+test("a restore that is requested during a backup takes the backup before, and the running one removes none", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf, clock } = story;
+  await story.backUp();
+  const upload = Promise.withResolvers<void>();
+  story.upload = upload.promise;
+  shop.run(backUpVolume({ ref: "data", worldOf }));
+  await clock.advance(70_000);
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  upload.resolve();
+  await story.run();
+  expect([story.snapshots.length, story.restoredSnapshot, story.hasAppliedRetention]).toEqual([2, "a0", false]);
 });

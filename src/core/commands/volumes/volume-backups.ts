@@ -283,7 +283,14 @@ function requestRun(
       });
   }
   const changeSet = new ChangeSet();
-  const record: VolumeBackup = { ...before, run: { id: newId(), requestedAtMs: nowMs, ...run } };
+  const overtakesBackup = activeRun?.kind === "backup" && run.snapshot === "latest" && run.source === undefined;
+  const latest = overtakesBackup ? (before.newerBackup ?? before.lastBackup) : undefined;
+  const request = {
+    id: newId<"backupRun">(),
+    requestedAtMs: nowMs,
+    ...(latest && { latestAtRequest: latest.snapshot }),
+  };
+  const record: VolumeBackup = { ...before, run: { ...request, ...run } };
   changeSet.addChange({ op: "put", kind: "volumeBackup", record });
   return changeSet.finish(volume);
 }
