@@ -16,6 +16,7 @@ import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
 import { guardDisputedNames } from "../core/confinement/disputed-names.ts";
+import { recordFormerNames } from "../core/confinement/former-names.ts";
 import { guardSharedNames } from "../core/confinement/shared-names.ts";
 import { guardTokenContent } from "../core/confinement/token-content.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -512,5 +513,5 @@ async function waitForDrain(
 
 /** Adds the checks that hold for the commands of all callers. */
 function guarded<Result>(command: Command<Result>): Command<Result> {
-  return withinLimits(guardDisputedNames(guardSharedNames(guardTokenContent(command))));
+  return withinLimits(guardDisputedNames(guardSharedNames(guardTokenContent(recordFormerNames(command)))));
 }

@@ -2,6 +2,7 @@
 
 import { type CommandContext, withAudit } from "../../core/commands/command.ts";
 import { previewExpiries, removeExpiredPreview } from "../../core/commands/stacks/previews.ts";
+import { recordFormerNames } from "../../core/confinement/former-names.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /** Maximum time between checks. The system clock may be changed meanwhile, and a running timer would not notice. */
@@ -26,7 +27,7 @@ export class PreviewController extends Controller {
   }
 
   async #remove(stack: string): Promise<undefined> {
-    const command = withAudit("davit", "stack.remove", removeExpiredPreview(stack), stack);
+    const command = withAudit("davit", "stack.remove", recordFormerNames(removeExpiredPreview(stack)), stack);
     await this.context.queue.commit((state) => command(state, this.#commandContext()));
   }
 }

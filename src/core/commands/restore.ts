@@ -1,7 +1,7 @@
 // Maintains the list of items that are missing after the coordinator was restored from a backup. A deployment, an image
 // push or a new secret value removes the matching entry, and the user can dismiss the rest. Pure.
 
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterAfter, clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Volume } from "../model/records.ts";
 import type { MissingImage, MissingItem } from "../model/restore.ts";
@@ -26,11 +26,7 @@ export function withMissingItemsResolved<Result>(
   outcome: CommandOutcome<Result>,
 ): CommandOutcome<Result> {
   if (!itemsMissingAfterRestore(state).some(isResolved)) return outcome;
-  // The command may have changed the cluster's record too.
-  const cluster =
-    outcome.changes
-      .flatMap((change) => (change.op === "put" && change.kind === "cluster" ? change.record : []))
-      .at(-1) ?? clusterOf(state);
+  const cluster = clusterAfter(state, outcome.changes);
   if (cluster.restore === undefined) return outcome;
   const restore = { ...cluster.restore, missing: cluster.restore.missing.filter((item) => !isResolved(item)) };
   return { ...outcome, changes: [...outcome.changes, { op: "put", kind: "cluster", record: { ...cluster, restore } }] };

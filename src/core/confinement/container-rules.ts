@@ -288,7 +288,7 @@ export const containerRule = fields<ContainerSpec>({
   workingDir: "allowed",
   user: "allowed",
   groups: "allowed",
-  hostname: "allowed",
+  hostname: reservedDnsNameRule,
   domainname: "allowed",
   init: "allowed",
   tty: "allowed",
@@ -305,3 +305,9 @@ export const containerRule = fields<ContainerSpec>({
   preStop: each(hookRule),
   runtime: runtimeRule,
 });
+
+/** On a common network, another stack's programs would get this service's address for their own machine. */
+export function reservedDnsNameRule(name: string): readonly RequiredGrant[] {
+  if (name.toLowerCase() !== "localhost") return [];
+  return [{ what: `has the reserved DNS name ${name}`, remedy: "choose another name" }];
+}

@@ -25,7 +25,7 @@ import type {
   VolumeSpec,
 } from "../model/service-spec.ts";
 import type { UpdatePolicy } from "../model/update-policy.ts";
-import { containerRule, labelRule, own } from "./container-rules.ts";
+import { containerRule, labelRule, own, reservedDnsNameRule } from "./container-rules.ts";
 import type { NamedKind, StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 
@@ -126,9 +126,8 @@ const portRule = fields<PortSpec>({
  * stacks, or send the programs of a host to this service.
  */
 function dnsNameRule(name: string, scope: StackScope): readonly RequiredGrant[] {
+  if (!name.includes(".")) return reservedDnsNameRule(name);
   const host = name.toLowerCase();
-  if (host === "localhost") return [{ what: `has the reserved DNS name ${name}`, remedy: "choose another name" }];
-  if (!name.includes(".")) return [];
   const required = { what: `has the DNS name ${name}`, remedy: "choose a name without a dot" };
   if (!/^[a-z0-9-]+(\.[a-z0-9-]+)+$/.test(host)) return [required];
   const grant = grantOf("host", host);
@@ -339,7 +338,7 @@ export function declaredNameRule(kind: NamedKind, name: string, scope: StackScop
     ];
   }
   const what = name.startsWith(`${scope.stack}_`)
-    ? "has a name that is reserved outside the stack"
+    ? `has a name that ${scope.wasOthers(kind, name) ? "was used" : "is reserved"} outside the stack`
     : `has a name that does not start with ${scope.stack}_`;
   return [{ what, grant: grantOf(kind, name), remedy }];
 }

@@ -30,6 +30,7 @@ export class StackScope {
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
   readonly #reserved: Reserved;
+  #formerNames: ReadonlySet<string> | undefined;
   #hostPorts: readonly PortSpec[] | undefined;
   #routes: DeployedRoutes | undefined;
   #ports: { readonly own: ReadonlySet<string>; readonly others: ReadonlySet<string> } | undefined;
@@ -55,7 +56,19 @@ export class StackScope {
     // The temporary service of `davit run` is named after the service that it copies.
     if (kind === "service" && owners.get(name.replace(/-run-[0-9a-z]{6}$/, "")) === this.stack) return true;
     if (kind !== "config" && this.#reserved.names[kind].includes(name)) return false;
+    if (this.wasOthers(kind, name)) return false;
     return hasPrefix && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
+  }
+
+  /** Whether a removed object of this name was shared or another stack's: see former-names.ts. */
+  wasOthers(kind: OwnedKind, name: string): boolean {
+    this.#formerNames ??= new Set(
+      [...this.#state.cluster.values()]
+        .flatMap(({ formerNames = [] }) => formerNames)
+        .flatMap((former) => (former.stack === this.stack ? [] : `${former.kind} ${former.name}`)),
+    );
+    // A volume can also have the name of another volume's replica.
+    return [name, name.replace(/\.\d+$/, "")].some((one) => this.#formerNames?.has(`${kind} ${one}`));
   }
 
   /** Whether an object has this name, and is shared, external or another stack's. */

@@ -6,7 +6,7 @@ import { isIpv6 } from "../model/ip-address.ts";
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { NodeCondition } from "../model/node-conditions.ts";
-import type { Cluster, Node, Task } from "../model/records.ts";
+import type { Change, Cluster, Node, Task } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
@@ -112,4 +112,10 @@ export function nodesAtSameAddress({ node: nodes }: State, { id, address, jump, 
     (other) =>
       other.id !== id && other.edge?.site === edge?.site && deepEqual([other.address, other.jump], [address, jump]),
   );
+}
+
+/** Returns the cluster's record as these changes leave it. */
+export function clusterAfter(state: State, changes: readonly Change[]): Cluster {
+  const records = changes.flatMap((change) => (change.op === "put" && change.kind === "cluster" ? change.record : []));
+  return records.at(-1) ?? clusterOf(state);
 }

@@ -89,6 +89,8 @@ export type Cluster = {
   readonly restore?: RestoreRecord;
   /** The unused volumes of stacks whose lost changes the user has dismissed. A lost version may have written to them. */
   readonly possiblyUsedVolumeIds?: readonly VolumeId[];
+  /** The names of removed objects that other, confined stacks cannot take without a grant. */
+  readonly formerNames?: readonly FormerName[];
   /** The volumes that were removed while their data stayed on the nodes. */
   readonly removedVolumesWithData?: readonly RemovedVolumeWithData[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
@@ -104,6 +106,13 @@ export type Cluster = {
   readonly namedConfigs?: readonly NamedConfig[];
   /** The invitations of edge nodes. Expired ones stay until the list changes again. */
   readonly invitations?: readonly NodeInvitation[];
+};
+
+/** `stack` was the object's owner. It is absent for a shared object. */
+export type FormerName = {
+  readonly kind: "volume" | "secret" | "network";
+  readonly name: string;
+  readonly stack?: string;
 };
 
 export const DEFAULT_MESH_PORT = 51_820;

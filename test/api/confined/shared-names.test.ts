@@ -169,7 +169,8 @@ test("the refusal of a DNS name says if it is reserved, or if another stack serv
   expect(await refusalOf("admin.ci.test")).toContain("also used outside the stack");
   expect(await refusalOf("LocalHost")).toContain("reserved DNS name");
   const named = stack({}, { services: { localhost: { image: "web:v1" } } });
-  expect(await forbidden(deploy(serving.ci, named))).toContain("reserved DNS name");
+  for (const spec of [named, stack({ hostname: "localhost" })])
+    expect(await forbidden(deploy(serving.ci, spec))).toContain("reserved DNS name");
 });
 
 test("an admin who creates a stack that a token's pattern covers is warned once, and the token is not", async () => {
@@ -189,3 +190,25 @@ test("a token can run a command for its own service, although a later stack has 
   const { state, nowMs } = serving.backend.model;
   expect(run(state, commandContext(nowMs)).result.name).toMatch(/^ci_a_x-run-/);
 });
+
+test.each([
+  ["volume", (owner: string) => withVolume({ name: "ci_a_y" }, owner)],
+  ["network", (owner: string) => onNetwork({ name: "ci_a_y" }, owner)],
+  ["secret", (owner: string) => withSecret("ci_a_y", owner)],
+])(
+  "a confined stack needs a grant for the name of another stack's removed %s, but not for its own",
+  async (kind, specOf) => {
+    const serving = await setUp();
+    const { client, ci, backend } = serving;
+    const deployAndRemove = async (caller: typeof ci, name: string) => {
+      await deploy(caller, specOf(name));
+      await caller("DELETE /v1/stacks/{name}", { name, volumes: true });
+      backend.run(60_000);
+      backend.model.state.volumeDeletion.clear();
+    };
+    for (const name of ["ci", "ci", "ci_a"]) await deployAndRemove(name === "ci" ? ci : client, name);
+    expect(await forbidden(deploy(ci, specOf("ci")))).toContain("was used outside the stack");
+    await grant(serving, "ci", `${kind}=ci_a_y`);
+    await deploy(ci, specOf("ci"));
+  },
+);
