@@ -287,7 +287,7 @@ function warnOfSkippedSnapshot(context: CliContext, snapshots: readonly Snapshot
   if (withBefore !== undefined && withBefore !== complete.at(-1))
     printInfo(
       context,
-      `warning: the last backup whose 'before' command ran is ${withBefore.id} (${formatAge(withBefore.at, context.nowMs())} old). If you need the dump that it writes, run this command with --snapshot ${withBefore.id}`,
+      `warning: the last backup whose 'before' command ran is ${withBefore.id} (${formatAge(withBefore.at, context.nowMs())} old). It lacks the later writes. Only if you need a dump that your own 'before' writes, run this command with --snapshot ${withBefore.id}`,
     );
   const newest = snapshots.at(-1);
   if (newest?.isIncomplete !== true || snapshots.every(({ isIncomplete }) => isIncomplete === true)) return;
