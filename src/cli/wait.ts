@@ -28,6 +28,8 @@ export type AwaitedService = {
    * failure of the command.
    */
   readonly acceptedVersion?: number;
+  /** Set for a job of which the command starts no run. The result of its last run is then not the command's. */
+  readonly startsNoRun?: boolean;
 };
 export type WaitOptions = {
   readonly timeoutMs: number;
@@ -134,7 +136,9 @@ export async function waitForServices(
   if (outcome.abortReason === "interrupted") reportInterrupted(context, outcome.lastProgress);
   else if (outcome.abortReason === "timeout") throw timeoutError(options, outcome.lastProgress);
   else {
-    const progress = await acceptEarlierRollbacks(context, services, outcome.lastProgress);
+    const progress = (await acceptEarlierRollbacks(context, services, outcome.lastProgress)).map((view) =>
+      services.some(({ id, startsNoRun }) => id === view.serviceId && startsNoRun) ? { ...view, ok: true } : view,
+    );
     if (progress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
     reportOutcome(context, progress, options);
   }

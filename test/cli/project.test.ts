@@ -392,6 +392,16 @@ describe("habits from Docker Compose", () => {
     expect(stderr).toContain("shop_data.1");
   });
 
+  test("a cancelled run of a scheduled job does not fail the next deployment", async () => {
+    const { davit, backend } = await project(
+      "services: { report: { image: r:v1, x-davit: { schedule: '0 3 1 6 *' } } }",
+    );
+    await davit("job run shop_report --detach");
+    backend.run(1_000);
+    await davit("job cancel shop_report");
+    expect(await davit("deploy")).toMatchObject({ code: 0, stderr: expect.stringContaining("cancelled") });
+  });
+
   test("`davit down -v` keeps a volume that the Compose file marks as external, even before that file is deployed", async () => {
     const { davit, cwd, client } = await project();
     writeFileSync(

@@ -175,7 +175,8 @@ export async function deployStack(
       ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
     );
     const before = isUnchanged ? servicesBefore.find(({ id }) => id === service.id) : undefined;
-    return { ...(before === undefined ? {} : withAcceptedVersion(before)), ...withExpectedVersion(service) };
+    const startsNoRun = stack.services.some(({ name, job }) => name === service.name && job?.schedule !== undefined);
+    return { ...(before && withAcceptedVersion(before)), ...withExpectedVersion(service), startsNoRun };
   });
   const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
   const awaitedServices = [...services.values()].filter(
