@@ -328,7 +328,7 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
     target.kind === "url"
       ? "check the address, and that the coordinator runs there (davit up --listen)"
       : addressOf(target).startsWith("ssh+token://")
-        ? "try again, and ask an admin whether the coordinator runs"
+        ? "try again, and ask an admin whether the coordinator runs, and whether davit relay needs --to"
         : "start the coordinator: davit up, or systemctl start davit if it is installed as a service (journalctl -u davit shows why it stops); if it runs on another machine, set DAVIT_HOST";
   return new NoAnswerError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
     hint: hint ?? defaultHint,

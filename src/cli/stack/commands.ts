@@ -167,7 +167,7 @@ export async function deployStack(
   if (flags.dryRun) return;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
-  const withExpectedVersions = servicesAfter.map((service) => {
+  const withExpectedVersions = servicesAfter.map((service): AwaitedService => {
     // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
     // before the deployment. Use the plan to decide whether a service was unchanged. The service's current version
     // cannot show that, because a failed update may already have been rolled back.

@@ -10,7 +10,7 @@ import type { Change, FormerName } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
 
-/** Only names that begin with another, confined stack's name are recorded, so most clusters have none. */
+/** Far more than a cluster removes between two backups of its coordinator. */
 const MAX_FORMER_NAMES = 2_000;
 
 /** Makes a command record the names that its removals would leave to a confined stack. */
@@ -19,7 +19,7 @@ export function recordFormerNames<Result>(command: Command<Result>): Command<Res
     const outcome = command(state, context);
     const removed = outcome.changes
       .flatMap((change) => removedNameOf(state, change) ?? [])
-      .filter((former) => fitsOtherConfinedStack(state, former));
+      .filter((former) => fitsOtherStack(state, former));
     if (removed.length === 0) return outcome;
     const cluster = clusterAfter(state, outcome.changes);
     const byKey = new Map([...(cluster.formerNames ?? []), ...removed].map((one) => [`${one.kind} ${one.name}`, one]));
@@ -38,11 +38,12 @@ function removedNameOf(state: State, change: Change): FormerName | undefined {
   return { kind, name: volume === undefined ? name : declaredVolumeName(volume), ...(stack && { stack }) };
 }
 
-/** Whether a confined token that does not cover the owner has a stack whose names begin like this one. */
-function fitsOtherConfinedStack(state: State, { name, stack: owner }: FormerName): boolean {
-  return name
-    .matchAll(/_/g)
-    .some(({ index }) =>
-      confinedPatternsOf(state, name.slice(0, index)).some((pattern) => !matchesStack(pattern, owner)),
-    );
+/**
+ * Whether another stack has names that begin like this one. That stack may get its token later. But the names of a
+ * confined owner count only if it has one now, because that owner could otherwise push all other names out of the list.
+ */
+function fitsOtherStack(state: State, { name, stack: owner }: FormerName): boolean {
+  const stacks = [...name.matchAll(/_/g)].map(({ index }) => name.slice(0, index)).filter((stack) => stack !== owner);
+  if (confinedPatternsOf(state, owner).length === 0) return stacks.length > 0;
+  return stacks.some((stack) => confinedPatternsOf(state, stack).some((pattern) => !matchesStack(pattern, owner)));
 }

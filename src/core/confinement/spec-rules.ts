@@ -182,7 +182,7 @@ function passwordHashRule(hash: string): readonly RequiredGrant[] {
   if (FAST_PASSWORD_HASH.test(hash)) return [];
   const remedy = "make the hash with openssl passwd -6";
   if (!CRYPT_HASH.test(hash)) return [{ what: "has a user whose password hash is not valid", remedy }];
-  const what = "has a user whose password hash would slow down the proxy of all stacks";
+  const what = "has a user whose password hash is malformed, or would slow down the proxy of all stacks";
   return [{ what, grant: grantOf("priority"), remedy }];
 }
 
@@ -236,7 +236,12 @@ export const serviceRule = fields<ServiceSpec>({
   name: (name, scope) =>
     scope.owns("service", name)
       ? dnsNameRule(name.replace(`${scope.stack}_`, ""), scope)
-      : [{ what: "has a name that is not the stack's own", remedy: "give the service another name" }],
+      : [
+          {
+            what: `has a name that is not the stack's own${name.startsWith(`${scope.stack}_`) ? ", because it is reserved outside the stack" : ""}`,
+            remedy: "give the service another name",
+          },
+        ],
   stack: "allowed",
   labels: labelRule,
   mode: kinds<ServiceMode>({

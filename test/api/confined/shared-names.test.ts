@@ -212,3 +212,11 @@ test.each([
     await deploy(ci, specOf("ci"));
   },
 );
+
+test("the name of a removed shared secret needs a grant even for a token that is created later", async () => {
+  const serving = await setUp();
+  await serving.client("PUT /v1/secrets/{name}", { name: "blog_key", body: { data: btoa("x") } });
+  await serving.client("DELETE /v1/secrets/{name}", { name: "blog_key" });
+  const { ci } = await confinedTo(serving, "blog");
+  expect(await forbidden(deploy(ci, withSecret("blog_key", "blog")))).toContain("was used outside the stack");
+});
