@@ -151,6 +151,9 @@ async function unsafeFolderReason(operations: VolumeOperations, target: BackupTa
 }
 
 function deletedFolderReason(path: string): string | undefined {
+  const [, volume] = /\/volumes\/([^/]+)\/_data\//.exec(posix.normalize(path)) ?? [];
+  if (volume !== undefined)
+    return `it is inside the volume ${volume}, so whatever removes or replaces that takes the backups along`;
   const [folder, deleter] = DELETED_FOLDERS.find(([one]) => `${posix.normalize(path)}/`.startsWith(`${one}/`)) ?? [];
   return folder && `it is inside ${folder}, so ${deleter} deletes the backups`;
 }

@@ -309,7 +309,7 @@ export class VolumeBackupController extends Controller {
       ...limits,
       secondPassword: hasSecondPassword ? undefined : this.#secondPasswordFor(volume, target),
       keepsAllUntilMs: keptBefore?.untilMs,
-      isRestorePending: () => isRestorePendingFrom(queue.state, volume),
+      isRestorePending: () => isRestorePendingFrom(queue.state, volume, clock.nowMs()),
       previousAtMs: lastBackup?.atMs,
       readsAllFiles: hasFailedVerification(record),
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,

@@ -54,8 +54,17 @@ export function missingRepositoryHint(repository = "the repository"): string {
   return `${repository} does not have this volume's backups. Check the path and the volume's name, and that the disk is mounted`;
 }
 
-/** Whether a restore needs the volume's backups, also one into another volume. */
-export function isRestorePendingFrom({ volumeBackup }: State, volume: Pick<Volume, "id" | "name">): boolean {
+/** After a failed restore, the user has this long to remove the cause and try again. */
+const RESTORE_RETRY_MS = 86_400_000;
+
+/** Whether a restore needs the volume's backups, also one into another volume, or one that has just failed. */
+export function isRestorePendingFrom(
+  { volumeBackup }: State,
+  volume: Pick<Volume, "id" | "name">,
+  nowMs: number,
+): boolean {
+  const failedAtMs = volumeBackup.get(volume.id)?.lastFailures?.restore?.atMs ?? -Infinity;
+  if (nowMs - failedAtMs < RESTORE_RETRY_MS) return true;
   return volumeBackup
     .values()
     .some(({ id, run }) => run?.kind === "restore" && (id === volume.id || run.source?.volume === volume.name));

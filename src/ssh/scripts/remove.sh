@@ -39,6 +39,8 @@ remove_docker_objects() {
   for volume in $(docker volume ls -q --filter "label=davit.cluster=$cluster"); do
     if [ "$1" = with-volumes ] && has_image_data "$volume"; then
       echo "kept $volume, which has files from an image's VOLUME path: docker volume rm deletes it"
+    elif [ "$1" = with-volumes ] && grep -qF "/$volume/_data" /proc/self/mounts; then
+      echo "kept $volume, because a file system is mounted in it: unmount that before you run docker volume rm"
     else
       volumes="${volumes:+$volumes }$volume"
     fi

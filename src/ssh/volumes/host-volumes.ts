@@ -1,6 +1,7 @@
 // Lists, measures and deletes Docker volumes on a host with the Docker CLI. Used to find existing data when a host
 // joins the cluster, and to delete the data of a removed volume.
 
+import { findMountInVolume, MOUNT_TABLE_PATH } from "../../core/facts/volume-mounts.ts";
 import type { FilesSince } from "../../core/facts/waiting-deletions.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -112,12 +113,14 @@ export type DeletionRequest = {
 
 /**
  * Deletes a volume and its data. Returns false if there is nothing to delete. Rejects with `conflict` if a container
- * that davit does not manage uses it, with `in_use` if only those of tasks do, or with `unavailable`.
+ * that davit does not manage uses it or a file system is mounted in it,
+ * with `in_use` if only those of tasks do, or with `unavailable`.
  */
 export async function deleteVolume(shell: HostCommands, request: DeletionRequest): Promise<boolean> {
   const { volume, clusterId, wasUsed } = request;
   const ownerClusterId = (await listVolumes(shell)).get(volume);
   if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
+  await checkHasNoMount(shell, volume);
   const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
   if (exitCode === 0) return true;
   const filter = ["--filter", `volume=${volume}`, "--format", '{{.Names}} {{.Label "davit.task"}}'];
@@ -128,4 +131,17 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   if (names.length > 0)
     throw new DavitError(code, `container ${names.join(", ")} uses it`, { hint: "remove that container" });
   throw new DavitError("unavailable", lastLine(stderr));
+}
+
+async function checkHasNoMount(shell: HostCommands, volume: string): Promise<void> {
+  const table = await shell.exec(["grep", "-aF", `/${volume}/`, MOUNT_TABLE_PATH], { root: true });
+  // grep exits with 1 if no line matches.
+  if (table.exitCode !== 0 && table.exitCode !== 1)
+    throw new DavitError("unavailable", `cannot list the host's mounts: ${lastLine(table.stderr)}`);
+  const mount = findMountInVolume(table.stdout, volume);
+  if (mount === undefined) return;
+  // Docker unmounts what it has mounted itself for `driver_opts`.
+  const inspect = ["docker", "volume", "inspect", "--format", '{{if index .Options "device"}}device{{end}}', volume];
+  if ((await shell.exec(inspect, { root: true })).stdout.trim() === "device") return;
+  throw new DavitError("conflict", `a file system is mounted at ${mount}, and would be emptied too. Unmount it first`);
 }

@@ -141,6 +141,13 @@ test("a backup refuses a volume whose folder is a symbolic link, because restic 
   expect(host.sh("ls repo")).toBe("");
 });
 
+test("a restore refuses a volume whose folder is a symbolic link, before it reads the backup", async () => {
+  await backUp();
+  host.sh(`mv ${DATA} volumes/data/elsewhere; ln -s elsewhere ${DATA}`);
+  await expect(restic.restore(place, "data", "latest")).rejects.toThrow("is a symbolic link");
+  expect(host.sh("ls")).not.toContain("restore-args");
+});
+
 const RESTORED = "volumes/davit-incoming-v1/_data";
 
 test("a restore uses a function's SQLite copies only if that backup made them, not if an interrupted backup left them", async () => {
@@ -659,6 +666,7 @@ test.each([
   ["/srv/../var/lib/davit/backups", "davit node rm deletes"],
   ["/var/lib/docker/tmp/backups", "the next start of Docker deletes"],
   ["/var/lib/davit-coordinator/backups", "the removal of the coordinator deletes"],
+  ["/var/lib/docker/volumes/other/_data/backups", "inside the volume other"],
   ["/var/tmp/backups", "cannot hold backups"],
 ])("a new backup repository is refused in a folder whose files get deleted: %s", async (path, reason) => {
   const repository = { kind: "directory", path } as const;

@@ -796,3 +796,15 @@ test("a restore that is requested during a backup takes the backup before, and t
   await story.run();
   expect([story.snapshots.length, story.restoredSnapshot, story.hasAppliedRetention]).toEqual([2, "a0", false]);
 });
+
+test.each([
+  [1, false],
+  [25, true],
+])("backups remove old ones only from a day after a failed restore on (%s h)", async (hours, removes) => {
+  const story = new Scenario([]);
+  await story.backUp();
+  const lastFailures = { restore: { atMs: story.clock.nowMs() - hours * 3_600_000, message: "no space" } };
+  story.shop.world.state.volumeBackup.set(story.record.id, { ...story.record, lastFailures });
+  await story.backUp();
+  expect(story.hasAppliedRetention).toBe(removes);
+});

@@ -48,6 +48,25 @@ test("a deletion that waits for a user's own container keeps what that container
   expect(await lab.on("n1", `cat ${logOf("mine_data")}`)).toBe("later");
 }, 300_000);
 
+test("a disk that is mounted inside a volume is neither replaced by an import nor emptied by a prune", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "nas");
+  await stack.mustDeploy({ db: database(stack, LOG_START) }, { data: {} });
+  const [node = ""] = (await coordinator.json<VolumeView>(["volume", "inspect", "nas_data"])).nodes;
+  const folder = "/var/lib/docker/volumes/nas_data/_data/media";
+  await lab.on(node, `mkdir -p /srv/nas ${folder} && echo photo > /srv/nas/a && mount --bind /srv/nas ${folder}`);
+  const imported = await coordinator.cli(["volume", "import", "nas_data", "--allow-empty"], {
+    stdin: "\0".repeat(10_240),
+  });
+  expect(imported.stderr).toContain(`a file system is mounted at ${folder}`);
+  await coordinator.must(["volume", "move", "nas_data"]);
+  const prune = ["volume", "prune", "nas_data", "--force", "--yes"];
+  expect((await coordinator.cli(prune)).stderr).toContain(`a file system is mounted at ${folder}`);
+  await lab.on(node, `umount ${folder}`);
+  await coordinator.must(["stack", "rm", "nas", "--volumes"]);
+  expect(await lab.on(node, "cat /srv/nas/a; docker volume ls -q --filter name=nas_data")).toBe("photo");
+}, 300_000);
+
 async function restoreCoordinator(backup: string) {
   const { coordinator } = cluster;
   await coordinator.kill();

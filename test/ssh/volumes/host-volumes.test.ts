@@ -90,3 +90,22 @@ test("an old copy that somebody's own container mounts does not count as continu
   };
   expect(await continuedOldCopies({ old: host, current: host }, ["used", "idle"])).toEqual(["idle"]);
 });
+
+test.each([
+  ["/docker/volumes/data/_data", "", false],
+  [String.raw`/docker/volumes/data/_data/my\040photos`, "", false],
+  ["/docker/volumes/data/_data", "device", true],
+  ["/docker/volumes/other_data/_data/data/x", "", true],
+])(
+  "a volume is deleted only if nobody but Docker has mounted something in it (%s %s)",
+  async (path, device, isDeleted) => {
+    const volumes = new Map([["data", "ours"]]);
+    const engine = engineOf(volumes);
+    const exec: HostCommands["exec"] = async (argv) => {
+      if (argv[0] !== "grep" && argv[2] !== "inspect") return await engine.exec(argv);
+      return { exitCode: 0, stdout: argv[0] === "grep" ? `/dev/sdb ${path} ext4 rw 0 0\n` : device, stderr: "" };
+    };
+    const result = await deleteVolume({ ...engine, exec }, { ...DELETE_REQUEST, wasUsed: true }).catch(String);
+    expect([result, volumes.size]).toEqual(isDeleted ? [true, 0] : [expect.stringContaining("is mounted at"), 1]);
+  },
+);

@@ -9,6 +9,7 @@ import { runProgram, runProgramOrThrow } from "./program.ts";
 import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
 import { activeContainersOf } from "./check-containers.ts";
+import { checkIsPlainFolder } from "./plain-folder.ts";
 import { dataPathOf } from "./transfer/volume-access.ts";
 
 /** Rejects with `conflict` if a container uses the volume. */
@@ -55,6 +56,7 @@ export async function checkDeletable(host: Host, volume: string, fingerprint: st
       },
     );
   await checkUnused(host, volume);
+  await checkIsPlainFolder(await host.volumes.inspect(volume));
   host.signal.throwIfAborted();
 }
 

@@ -69,7 +69,7 @@ export function promoteVolumeReplica(
       );
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        hint: `wait for the volume's node, ${oldCopyHints.join("")}or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
+        hint: `wait for the volume's node, ${oldCopyHints.join("")}or restore a backup if there is one: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
       });
     const primaryNodeId = primaryNodeOf(state, replica);
     const isPrimaryDataMissing = isDataReportedMissing || state.volumePin.get(volume.id)?.isMissing === true;

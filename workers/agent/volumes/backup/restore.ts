@@ -13,6 +13,7 @@ import {
 } from "../../../../src/core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
+import { checkIsPlainFolder } from "../plain-folder.ts";
 import { CLOCK_TICK_MS } from "../flush.ts";
 import { checkDeletable, deletePreviousData } from "../previous-data.ts";
 import { availableSpace, usedSpace } from "../space.ts";
@@ -33,6 +34,7 @@ export async function restoreSnapshot(restic: Restic, request: RestoreRequest): 
   const { host, access, signal } = restic;
   const staging = stagingName("incoming", access.volumeId as VolumeId);
   await checkNoUnmanagedContainers(host.volumes, request.volume);
+  await checkIsPlainFolder(await host.volumes.inspect(request.volume));
   try {
     const path = await createStaging(host, staging);
     await restoreInto(restic, request, path, "restore");

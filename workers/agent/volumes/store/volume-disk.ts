@@ -7,6 +7,7 @@ import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
 import { syncDirectory } from "../../state/write-folder.ts";
 import { walk } from "../backup/walk.ts";
+import { checkIsPlainFolder } from "../plain-folder.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */
 const TRASH_FOLDER = "davit-old";
@@ -70,8 +71,8 @@ export function createVolumeDisk(): VolumeDisk {
     digestData: async ({ path }) => (await import("./compare-folders.ts")).digestFolder(path),
     breakHardLinks: async (previous, next) =>
       (await import("./compare-folders.ts")).breakHardLinksBetween(previous.path, next.path),
-    moveData: (from, to) => renameDurably(from.path, to.path),
-    moveDataToTrash: (volume) => renameDurably(volume.path, siblingPath(volume, TRASH_FOLDER)),
+    moveData: (from, to) => moveFolder(from, to.path),
+    moveDataToTrash: (volume) => moveFolder(volume, siblingPath(volume, TRASH_FOLDER)),
     emptyTrash: (volume) => rm(siblingPath(volume, TRASH_FOLDER), { recursive: true, force: true }),
   };
 }
@@ -112,7 +113,8 @@ async function statFolder(path: string): Promise<DataFolder | undefined> {
   }
 }
 
-async function renameDurably(from: string, to: string): Promise<void> {
-  await rename(from, to);
-  for (const path of new Set([dirname(to), dirname(from)])) await syncDirectory(path);
+async function moveFolder(volume: EngineVolume, to: string): Promise<void> {
+  await checkIsPlainFolder(volume);
+  await rename(volume.path, to);
+  for (const path of new Set([dirname(to), dirname(volume.path)])) await syncDirectory(path);
 }

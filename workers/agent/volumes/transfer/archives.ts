@@ -5,6 +5,7 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { DeletePreviousOptions } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { formatBytes } from "../../../../src/core/model/format-bytes.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
+import { checkIsPlainFolder } from "../plain-folder.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../previous-data.ts";
 import { runProgramOrThrow, programError, runProgram } from "../program.ts";
@@ -70,6 +71,7 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
 export const importArchive: VolumeOperation<"importArchive"> = async (context, request) => {
   const { volume, staging, deletePrevious } = request;
   await checkNoUnmanagedContainers(context.volumes, volume);
+  await checkIsPlainFolder(await context.volumes.inspect(volume));
   if (deletePrevious !== undefined) await checkUnused(context, volume);
   // The upload may last for hours, and a task may have the volume meanwhile.
   const fingerprint = deletePrevious && (await fingerprintData(context, volume));

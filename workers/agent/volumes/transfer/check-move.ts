@@ -8,6 +8,7 @@ import type { CopyNames, DiskSpace } from "../../../../src/core/protocol/volume-
 import { isEmptyFolder } from "../../state/disk.ts";
 import { ignoreMissingFile } from "../backup/walk.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
+import { checkIsPlainFolder } from "../plain-folder.ts";
 import { hasValidHistoryFile } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { availableSpace, usedSpace } from "../space.ts";
@@ -28,6 +29,7 @@ export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (contex
   const needed = { bytes: 0, inodes: 0 };
   for (const { volume, staging, size, isKnown: hasCoordinatorRecord } of volumes) {
     await checkNoUnmanagedContainers(context.volumes, volume);
+    await checkIsPlainFolder(await context.volumes.inspect(volume));
     await checkNoUnmanagedData(context, volume, hasCoordinatorRecord);
     const stagedPath = (await context.volumes.inspect(staging))?.path;
     const staged =

@@ -4,6 +4,7 @@ import { rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { checkNoUnmanagedContainers, checkRemovable } from "../check-containers.ts";
+import { checkIsPlainFolder } from "../plain-folder.ts";
 import type { VolumeOperation } from "../operation.ts";
 
 /** Enough for the histories and for Docker's record of a container. */
@@ -13,6 +14,7 @@ export const checkOldData: VolumeOperation<"checkOldData"> = async ({ volumes },
   if (replaced !== undefined) {
     await checkNoUnmanagedContainers(volumes, volume);
     await checkRemovable(volumes, replaced);
+    for (const name of [volume, replaced]) await checkIsPlainFolder(await volumes.inspect(name));
   }
   const stored = await volumes.inspect(replaced ?? volume);
   if (stored?.driver === "local") await checkWritable(`${dirname(stored.path)}/davit-probe`, stored.name);

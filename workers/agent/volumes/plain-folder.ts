@@ -1,0 +1,19 @@
+// Checks that a volume's folder can be renamed or deleted. People give a volume more space by mounting a disk there, or
+// by replacing its folder with a link. Such files belong to the host, and may be in use elsewhere.
+
+import { lstat, readFile } from "node:fs/promises";
+import { findMountInVolume, MOUNT_TABLE_PATH } from "../../../src/core/facts/volume-mounts.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
+import { ignoreMissingFile } from "./backup/walk.ts";
+
+/** Rejects with `conflict` if the volume's folder is a link or has a mount point. Other checks refuse driver options. */
+export async function checkIsPlainFolder(volume: EngineVolume | undefined): Promise<void> {
+  if (volume?.driver !== "local" || volume.options["device"] !== undefined) return;
+  const prefix = `cannot replace the data of ${volume.name}`;
+  const mount = findMountInVolume(await readFile(MOUNT_TABLE_PATH, "utf8"), volume.name);
+  if (mount !== undefined)
+    throw new DavitError("conflict", `${prefix}: a file system is mounted at ${mount}. Unmount it first`);
+  if ((await ignoreMissingFile(lstat(volume.path)))?.isSymbolicLink() === true)
+    throw new DavitError("conflict", `${prefix}: ${volume.path} is a symbolic link. Put a real folder there first`);
+}
