@@ -13,3 +13,7 @@ test.each(seedBlocks(1, 40))(
 test("after two restores, no task starts on the leftovers of a volume that its stack has removed and created again", () => {
   expect(violationsOf(1_229_201_731, 1_229_201_731, "volumes")).toEqual([]);
 });
+
+test("a volume that is being moved does not get a second move together with another volume of its service", () => {
+  expect(violationsOf(1_229_500_352, 1_229_500_352, "volumes")).toEqual([]);
+});

@@ -164,6 +164,8 @@ function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string
 
 function checkMovable(state: State, volume: Volume, prefix: string): void {
   checkNotBlocked(state, volume, prefix);
+  const transfer = transferOf(state, volume.id);
+  if (transfer !== undefined) throw transferInProgressError(`${prefix} together with ${volume.name}`, state, transfer);
   if (state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: ${volume.name} is gone from its node`, {
       hint: "davit status shows how to get the data back",
