@@ -208,3 +208,13 @@ test("the advice for one of several volumes of a service promotes them all befor
     /^run davit volume promote shop_data and then davit volume restore shop_data \(/,
   );
 });
+
+test("the advice and `volume restore` say if the last backup is of data that the volume has left", async () => {
+  const { backend, client, id } = await serveShop();
+  const lastBackup = { atMs: 1, snapshot: "a", bytes: 1, origin: { nodeId: N2 } };
+  backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("volume", "restore", "shop_data");
+  for (const text of [cli.stderr, recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)])
+    expect(text).toContain("before the volume last changed to other data");
+});

@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { restoreDataWarnings } from "../../core/facts/restore-warnings.ts";
+import { EARLIER_DATA_NOTE, restoreDataWarnings } from "../../core/facts/restore-warnings.ts";
 import {
   DAMAGE_ADVICE,
   isUnresolvedFailure,
@@ -268,6 +268,8 @@ async function warnOfNewestBackup(
   }
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
   for (const warning of backup?.warnings ?? []) printInfo(context, `warning about the newest backup: ${warning}`);
+  if (backup?.isOfEarlierData === true)
+    printInfo(context, `the newest backup is ${EARLIER_DATA_NOTE}; davit volume snapshots ${ref} lists the others`);
   const hasFailed = backup?.failures?.some(({ kind }) => kind === "backup") === true;
   // A listing can take long, and after a backup without failures or warnings it would show nothing better.
   if (backup?.lastAt !== undefined && backup.run?.kind !== "backup" && !hasFailed && !backup.warnings) return;

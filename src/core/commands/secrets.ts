@@ -112,14 +112,18 @@ function updateUsersOfSecret(
 export function removeSecret(ref: string): Command<Secret> {
   return (state) => {
     const secret = findByNameOrId("secret", state.secret.values(), ref);
-    const dependentNames = [...servicesUsingSecret(state, secret.name), ...volumesUsingSecret(state, secret.name)].map(
-      ({ name }) => name,
-    );
+    const volumes = volumesUsingSecret(state, secret.name);
+    const dependentNames = [...servicesUsingSecret(state, secret.name), ...volumes].map(({ name }) => name);
     if (dependentNames.length > 0)
       throw new DavitError(
         "in_use",
         `cannot remove secret ${secret.name}: ${dependentNames.join(", ")} ${dependentNames.length === 1 ? "uses" : "use"} it`,
-        { hint: "first deploy without the secret, or remove the services and volumes that use it" },
+        {
+          hint:
+            volumes.length === 0
+              ? "first deploy without the secret, or remove the services that use it"
+              : "existing backups may not open without it, so keep its value. davit releases it once you have deployed without it, and made a backup that does not need it",
+        },
       );
     const changeSet = new ChangeSet();
     changeSet.remove("secret", secret);

@@ -5,6 +5,9 @@
 import type { ServiceExplainView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 
+/** Describes a backup from before a promotion, an import, a restore or `volume use`. */
+export const EARLIER_DATA_NOTE = "from before the volume last changed to other data";
+
 /** `placements` has one entry for each service that mounts the volume. `nodeRef` is a node's name, ID or ID prefix. */
 export function restoreTargetWarnings(placements: readonly ServiceExplainView[], nodeRef: string): readonly string[] {
   return placements.flatMap(({ service, nodes }) => {

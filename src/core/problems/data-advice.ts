@@ -3,6 +3,7 @@
 // comes first. Replaced data and copies without files follow, and an empty volume comes last. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
+import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */
@@ -37,7 +38,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     const note =
       backup.lastAt === undefined
         ? `if ${backup.repository} has a backup`
-        : `the last backup, ${formatAge(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""}`;
+        : `the last backup, ${formatAge(backup.lastAt)} old${backup.isOfEarlierData === true ? `, ${EARLIER_DATA_NOTE}` : ""}${node === undefined ? repositoryCaveat(volume) : ""}`;
     const text = `${restoreCommand(volume, node)} (${note})`;
     options.push({ text, at: backup.lastAt, isEmpty: false });
   }

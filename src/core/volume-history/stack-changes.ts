@@ -5,7 +5,7 @@ import { tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { nodesUsingVolume } from "../facts/tied-nodes.ts";
 import { specOf } from "../commands/versions.ts";
 import { stopTasksOnFormerVolumes } from "../commands/volumes/former-volumes.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { mountedTogether, mountsVolume } from "../commands/volumes/volume-users.ts";
 import type { Change, Cluster, Service, Volume } from "../model/records.ts";
 import type { MissingService, RestoreRecord } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
@@ -52,6 +52,8 @@ function findUnknownSecondCopies(state: State, inventories: Inventories): readon
       ({ nodeId, history }) => history?.role === "replica" && !knownNodeIds.includes(nodeId),
     );
     if (stack === undefined || copy !== undefined || !hasUnknownCopy) return [];
+    // A volume is also copied if another volume of its service asks for that.
+    if (mountedTogether(state, volume).some((id) => state.volume.get(id)?.copy !== undefined)) return [];
     const service = [...state.service.values()].find((one) => one.stack === stack && mountsVolume(state, one, volume));
     const description = `${volume.name} had a second copy, which is no longer renewed`;
     return service === undefined
