@@ -46,7 +46,7 @@ function toUpdateStatus({ updateStatus: status, updatedAt }: ServiceView): Swarm
   const hasEnded = status.state === "completed" || status.state === "rollback_completed";
   if (hasEnded && (status.completedAt ?? status.startedAt) < updatedAt) return undefined;
   const { state, startedAt, completedAt, message } = status;
-  return { State: state, StartedAt: startedAt, Message: message, ...defined({ CompletedAt: completedAt }) };
+  return { State: state, StartedAt: startedAt, Message: printable(message), ...defined({ CompletedAt: completedAt }) };
 }
 
 /** In Swarm a task is running only once it is healthy. */
@@ -95,9 +95,9 @@ export function toSwarmTaskObject(task: TaskView, specs: ServiceSpecs, knowsNewF
     Status: {
       Timestamp: task.stateAt,
       State: task.state === "running" && task.healthy === false ? "starting" : task.state,
-      Message: task.reason || task.state,
+      Message: printable(task.reason) || task.state,
       ...defined({
-        Err: hasEndedWell ? undefined : task.reason || undefined,
+        Err: hasEndedWell ? undefined : printable(task.reason) || undefined,
         ContainerStatus: unlessEmpty(defined({ ContainerID: task.containerId, ExitCode: task.exitCode })),
       }),
       PortStatus: defined({ Ports: unlessEmpty(ports) }),
@@ -139,4 +139,9 @@ export function toSwarmNode(node: NodeView): SwarmNode {
     Status: { State, Addr, ...defined({ Message: node.message || undefined }) },
     ...(role === "manager" && { ManagerStatus: { Reachability, Addr } }),
   };
+}
+
+/** A reason can quote a container's output, and docker prints it to the terminal as it is. */
+function printable(text: string): string {
+  return text.replaceAll(/\p{Cc}/gu, " ");
 }

@@ -89,6 +89,16 @@ describe("services", () => {
     expect(task?.Status).toMatchObject({ State: "pending", Err: expect.stringContaining("label zone=a") });
   });
 
+  test("the error of a task has no control characters, although it quotes the container", async () => {
+    const { docker, backend } = await serveDocker();
+    await docker.call("POST /services/create", plainService("web"));
+    backend.run(1_000);
+    for (const { id } of backend.model.state.task.values())
+      backend.model.status(id, { state: "failed", reason: "\u001b[2Jhi\rok" });
+    backend.notifyChange();
+    expect((await upToDate(docker, "web"))[0]?.Status.Err).toBe(" [2Jhi ok");
+  });
+
   test("constraints come back as they were written, because docker removes one by its text", async () => {
     const { docker, client } = await serveDocker();
     const Constraints = ["node.labels.a==1", "node.labels.b == 2"];

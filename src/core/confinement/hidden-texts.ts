@@ -18,6 +18,14 @@ const HIDDEN = "(hidden)";
 const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
 const SUGGESTION = /; did you mean (\S+(?: or \S+)*)\?/g;
 const LIST_OF_USERS = /(?<=because it is used by ).*/;
+/**
+ * Match the places where a text lists services, tasks or volumes. A name without a stack's prefix may be an ordinary word,
+ * so it is recognised only there.
+ */
+const NAMES_AFTER_VERB =
+  /(?<=(?:used|taken|preempted|published|served) by |\bservice (?:explain |scale |rm |ps )?|task of |also (?:needs?|mounts?) |together with |the data of |the backups of )[\w.-]+(?:, [\w.-]+)*/g;
+const NAMES_BEFORE_VERB =
+  /(?<![\w.-]|, )[\w.-]+(?:, [\w.-]+)*(?= (?:also )?(?:uses?|mounts?|cannot run|depends on|must move|goes back|is gone|has separate) |, which anti-affinity)/g;
 /** Matches where a stored text names another service or volume. The text can outlive that service or volume. */
 const OTHER_OBJECT =
   /(?<=(?:preempted|taken) by |no longer has the backups of )[\w-]+_[\w-]+|[\w-]+_[\w-]+(?=, which anti-affinity)/g;
@@ -65,12 +73,15 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
   // A name without an underscore may be an ordinary word of the sentence.
   const isHiddenName = (name: string, prefix: string | undefined): boolean =>
     (name.includes("_") && otherNames.has(name)) || (prefix !== undefined && otherStacks.has(name));
+  const hideListed = (list: string): string => list.replaceAll(NAME, (name) => (otherNames.has(name) ? HIDDEN : name));
   const hideAddresses = addressHider(state, grants);
   return filterOf((text) =>
     hideAddresses(
       text
         .replaceAll(SUGGESTION, (match, names: string) => (names.split(" or ").some(isHiddenSuggestion) ? "" : match))
         .replace(LIST_OF_USERS, (list) => list.split(", ").map(hideUser).join(", "))
+        .replaceAll(NAMES_BEFORE_VERB, hideListed)
+        .replaceAll(NAMES_AFTER_VERB, hideListed)
         .replace(FROM_OWN_REPOSITORY, "")
         .replace(EARLIER_BACKUPS_ADVICE, (advice, volume: string) =>
           fitsOneStack(volume) || isGranted(grants, `volume=${volume}`)

@@ -141,13 +141,20 @@ export function stackViolations(state: State, scope: StackScope, before = state)
     ...versions.flatMap((version) => {
       // The temporary service of `davit run` has a name that the user has never seen.
       const source = state.service.get(state.service.get(version.serviceId)?.oneOffSourceId ?? "");
-      return versionViolations(scope, version).map((one) => ({ ...one, where: source?.name ?? one.where }));
+      const violations = versionViolations(scope, version).map((one) => ({ ...one, where: source?.name ?? one.where }));
+      return source === undefined || !before.service.has(version.serviceId) ? violations : violations.map(asOfRun);
     }),
     ...volumes.flatMap((volume) => volumeViolations(scope, volume)),
     ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) =>
       earlierVersionViolations(scope, one, describeEarlierVersion(before, state, one)),
     ),
   ];
+}
+
+/** A container of `davit run` may come from another file than the deployed service, and ends by itself. */
+function asOfRun(violation: Violation): Violation {
+  const what = `has a container of davit run that ${violation.what}`;
+  return { ...violation, what, remedy: "wait until that container has ended", isOnlyRemedy: true };
 }
 
 function describeEarlierVersion(before: State, after: State, { serviceId, version }: ServiceVersion): string {

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
-import { createOneOff } from "../../../src/core/commands/one-off.ts";
+import { createOneOff, createOneOffFromTemplate } from "../../../src/core/commands/one-off.ts";
 import { confine } from "../../../src/core/confinement/confine.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
@@ -219,4 +219,35 @@ test("the name of a removed shared secret needs a grant even for a token that is
   await serving.client("DELETE /v1/secrets/{name}", { name: "blog_key" });
   const { ci } = await confinedTo(serving, "blog");
   expect(await forbidden(deploy(ci, withSecret("blog_key", "blog")))).toContain("was used outside the stack");
+});
+
+test("errors hide the name of a service without a stack that uses the token's secret, volume or network", async () => {
+  const { ci, client, backend } = await setUp();
+  const keys = { ...MOUNTS_D, secrets: ["s"] };
+  const own = stack(keys, { volumes: { d: {} }, secrets: { s: { name: "ci_key", external: true } } });
+  await deploy(ci, { ...own, secrets: [{ name: "ci_key", data: btoa("x") }] });
+  const { stack: _stack, ...spec } = own.services[0] ?? expect.fail("no service");
+  await client("POST /v1/services", { body: { spec: { ...spec, name: "lone" } } });
+  backend.run(10_000);
+  for (const act of [
+    () => ci("DELETE /v1/secrets/{name}", { name: "ci_key" }),
+    () => ci("DELETE /v1/volumes/{ref}", { ref: "ci_d", data: true }),
+    () => ci("DELETE /v1/networks/{ref}", { ref: "ci_default" }),
+    () => ci("DELETE /v1/stacks/{name}", { name: "ci", volumes: true }),
+  ]) {
+    const { message } = await refusal(act());
+    expect(message).toMatch(/\(hidden\)|another stack/);
+    expect(message).not.toContain("lone");
+  }
+});
+
+test("while an admin's `davit run` has a setting without a grant, the token is told to wait", async () => {
+  const { ci, backend } = await setUp();
+  await deploy(ci, stack());
+  await backend.mutate(
+    createOneOffFromTemplate({ stack: stack({ dns: ["10.0.0.53"] }), secrets: [] }, { tty: false, env: {} }),
+  );
+  expect(await forbidden(ci("POST /v1/services/{ref}/restart", X))).toMatch(
+    /container of davit run.*\nwait until that container has ended$/s,
+  );
 });

@@ -83,6 +83,11 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
     const missingVolume = volumes.find(
       (candidate) => candidate !== volume && !input.volumeNamesOnNode.has(candidate.name),
     );
+    // A confined token's request lists only the volumes that it may see.
+    if (missingVolume !== undefined && context.isConfined === true && missingVolume.stack !== volume.stack)
+      throw new DavitError("forbidden", `${prefix}: a service needs it on the same node as a volume of another stack`, {
+        hint: "leave the volume on its node, or ask an admin",
+      });
     if (missingVolume !== undefined)
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
         hint: `to keep the current node, export the data and import it: davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}`,
