@@ -6,6 +6,7 @@ import { importVolume } from "../../src/core/commands/volumes/volume-transfers.t
 import { nextLineage } from "../../src/core/model/data-history.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { volumeProblems } from "../../src/core/problems/volumes.ts";
 import { deploy, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
@@ -217,4 +218,38 @@ test("the advice and `volume restore` say if the last backup is of data that the
   await cli.run("volume", "restore", "shop_data");
   for (const text of [cli.stderr, recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)])
     expect(text).toContain("before the volume last changed to other data");
+});
+
+test("the advice for a missing second copy names the service's other volume if that has the old copy", async () => {
+  const { client } = await serveShop();
+  await mountLogsToo(client);
+  const logs = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_logs" })), noCopyReason: "an old copy" };
+  const [problem] = volumeProblems(logs, () => 0, await client("GET /v1/volumes"));
+  expect(problem?.remedy).toContain("davit volume prune shop_data,");
+});
+
+test("a move to the node that has the volume's backups warns", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b" });
+  const cli = new Harness({ client });
+  await cli.run("volume", "move", "shop_data", "n2", "--detach");
+  expect(cli.stderr).toContain("warning: the backups of shop_data are on n2 too");
+});
+
+test("an external volume with replaced data stays listed when its stack is removed with its volumes", async () => {
+  const { backend, client } = await serveShopWithReplacedData();
+  const { volume } = backend.model.state;
+  for (const one of volume.values()) if (one.name === "shop_data") volume.set(one.id, { ...one, external: true });
+  await client("DELETE /v1/stacks/{name}", { name: "shop", volumes: true });
+  expect([...volume.values()].map(({ name }) => name)).toEqual(["shop_data", "shop_data.replaced-1"]);
+});
+
+test.each([true, false])("a rejected task does not block `volume adopt` if its volume is gone (%s)", async (isGone) => {
+  const { backend, client, id } = await serveShop();
+  const { model } = backend;
+  model.state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], ...(isGone && { isMissing: true }) });
+  for (const task of model.state.task.values()) model.status(task.id, { state: "rejected" });
+  const code = await new Harness({ client }).run("volume", "adopt", "shop_data", "--node", "n2");
+  const isStillOnN1 = model.state.task.values().some(({ nodeId, desired }) => nodeId === N1 && desired === "running");
+  expect([code === 0, isStillOnN1]).toEqual([isGone, !isGone]);
 });

@@ -1,5 +1,5 @@
-// Warns when a command takes services to another node: of the writable host folders that they leave behind, and of
-// constraints that the node does not meet.
+// Warns when a command takes services to another node: of the writable host folders that they leave behind, of
+// constraints that the node does not meet, and of backups on the same node.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { writableHostFolders } from "../../core/commands/checks/check-host-folders.ts";
@@ -45,4 +45,12 @@ export async function warnOfUnmetConstraints(
     services.map((ref) => client("GET /v1/services/{ref}/explain", { ref }).catch(skipIfNotFound)),
   );
   for (const warning of restoreTargetWarnings(placements.flat(), node)) printInfo(context, `warning: ${warning}`);
+}
+
+export function warnIfJoiningBackups(context: CliContext, { name, backup }: VolumeView, target: string): void {
+  if (backup?.repository?.startsWith(`${target}:`) === true)
+    printInfo(
+      context,
+      `warning: the backups of ${name} are on ${target} too, so the loss of that node would take both`,
+    );
 }

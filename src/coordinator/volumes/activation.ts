@@ -94,7 +94,7 @@ export async function keepUnfinishedMove(
     try {
       await store.swapInStagedData(to, {
         volume: name,
-        labels: volume.labels,
+        labels: dockerLabelsOf(volume),
         staging: stagingName(staging, volume.id),
         content: { kind: "unfinished", volume: volume.name },
         operationId: id,
@@ -161,9 +161,14 @@ function baseActivateRequest(
   const isRecordedInPin = [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(to.id);
   return {
     volume: volume.name,
-    labels: volume.labels,
+    labels: dockerLabelsOf(volume),
     operationId,
     keepAs: replacedDataName(volume, operationId),
     existingData: isReplica ? "replica" : isRecordedInPin ? "known" : "unknown",
   };
+}
+
+/** The label keeps `davit node rm --volumes` from deleting a user's own volume that davit has copied to the node. */
+function dockerLabelsOf({ labels, external }: Volume): Volume["labels"] {
+  return external ? { ...labels, "davit.external": "true" } : labels;
 }

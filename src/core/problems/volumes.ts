@@ -44,7 +44,7 @@ export function volumeProblems(
     keptCopyProblem(volume, ageMsOf),
     oldCopyWritesProblem(volume, allVolumes),
     skippedBackupProblem(volume, ageMsOf),
-    unplacedReplicaProblem(volume),
+    unplacedReplicaProblem(volume, allVolumes),
     moveProblem(volume),
     replicaProblem(volume),
     pendingRestoreProblem(volume, ageMsOf),
@@ -153,7 +153,7 @@ function oldCopyWritesProblem(volume: VolumeView, allVolumes: readonly VolumeVie
     severity: "warning",
     summary: `may have writes that are only in its old copy on ${oldCopyWrites.map((copy) => copy.node).join(", ")}`,
     reason: reasons.join("; "),
-    remedy: `To look at the old copy, run davit volume export ${name} --node ${node} > old.tar. ${wayBack} If it is not needed, delete all old data of the volume with davit volume prune ${name}.`,
+    remedy: `To look at the old copy, run davit volume export ${name} --node ${node} > old.tar. ${wayBack} If it is not needed, delete it with davit volume prune ${name} --node ${node}.`,
   };
 }
 
@@ -180,7 +180,7 @@ function skippedBackupProblem({ name, skippedBackup }: VolumeView, ageMsOf: AgeM
   };
 }
 
-function unplacedReplicaProblem(volume: VolumeView): ProblemDetails | undefined {
+function unplacedReplicaProblem(volume: VolumeView, allVolumes: readonly VolumeView[]): ProblemDetails | undefined {
   const { copy: replica, noCopyReason } = volume;
   if (noCopyReason === undefined) return undefined;
   return {
@@ -188,14 +188,22 @@ function unplacedReplicaProblem(volume: VolumeView): ProblemDetails | undefined 
     severity: "warning",
     summary: replica === undefined ? "has no second copy" : `cannot use its second copy on ${replica.node}`,
     reason: noCopyReason,
-    remedy: unplacedReplicaRemedy(volume),
+    remedy: unplacedReplicaRemedy(volume, allVolumes),
   };
 }
 
-function unplacedReplicaRemedy({ name, nodes, tiedTo = [], oldOn }: VolumeView): string {
+function unplacedReplicaRemedy(volume: VolumeView, allVolumes: readonly VolumeView[]): string {
+  const { name, nodes, tiedTo = [], services = [] } = volume;
   if (nodes.length > 1)
     return `Run davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}, which turns the data on the other nodes into old copies, or remove x-davit.copies.`;
-  return `${oldOn === undefined ? "Provide" : `If its old copies have no writes that you need, delete them with davit volume prune ${name}, or only one with --node NODE. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
+  // The volumes of a service are copied together, so an old copy of any of them is in the way.
+  const together = allVolumes.filter(
+    (other) => other.replica === volume.replica && other.services?.some((one) => services.includes(one)),
+  );
+  const names = [...new Set([volume, ...together].flatMap((one) => (one.oldOn === undefined ? [] : one.name)))].join(
+    " ",
+  );
+  return `${names === "" ? "Provide" : `If the old copies have no writes that you need, delete them with davit volume prune ${names}, or only one with --node NODE. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
 }
 
 function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {

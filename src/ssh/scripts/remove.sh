@@ -23,6 +23,9 @@ has_image_data() {
   [ -n "$(ls -A "$(docker volume inspect -f '{{.Mountpoint}}' "$1")" 2>&1)" ]
 }
 
+# A move creates a user's own volume again on the new node, with the cluster's label.
+is_external() { [ "$(docker volume inspect -f '{{index .Labels "davit.external"}}' "$1")" = true ]; }
+
 # shellcheck disable=SC2086 # the lists are split into names on purpose
 remove_docker_objects() {
   containers=$(docker ps -aq --filter "label=davit.cluster=$cluster")
@@ -39,6 +42,8 @@ remove_docker_objects() {
   for volume in $(docker volume ls -q --filter "label=davit.cluster=$cluster"); do
     if [ "$1" = with-volumes ] && has_image_data "$volume"; then
       echo "kept $volume, which has files from an image's VOLUME path: docker volume rm deletes it"
+    elif [ "$1" = with-volumes ] && is_external "$volume"; then
+      echo "kept the external volume $volume: docker volume rm deletes it"
     elif [ "$1" = with-volumes ] && grep -qF "/$volume/_data" /proc/self/mounts; then
       echo "kept $volume, because a file system is mounted in it: unmount that before you run docker volume rm"
     else

@@ -94,10 +94,12 @@ function after({ snapshot, seenSnapshots = [] }: BackupOutcome, target = place):
 
 const hasForgotten = (): boolean => host.sh("ls").includes("forgot");
 
-test("a backup refuses a Docker volume that mounts a folder of the host, although davit knows of no driver options", async () => {
+test("a backup and a restore refuse a Docker volume that mounts a folder of the host, although davit knows of no driver options", async () => {
   const onHostFolder = localRestic(host, [], { type: "none", o: "bind", device: "/srv" });
   await expect(onHostFolder.backUp(place, OPTIONS)).rejects.toThrow("the 'device' option");
   expect(host.sh("ls repo")).toBe("");
+  await backUp();
+  await expect(onHostFolder.restore(place, "data", "latest")).rejects.toThrow("the 'device' option");
 });
 
 test.each([

@@ -143,6 +143,26 @@ test("a node with a new host key reconnects once the user runs the command shown
   expect(await coordinator.must(addCommand("n2"))).toContain("is ready");
 });
 
+test("`node rm --volumes` keeps an external volume that davit has moved to the node", async () => {
+  const { coordinator } = cluster;
+  const file = "/var/lib/docker/volumes/by_hand/_data/file";
+  await lab.on("n1", `docker volume create by_hand && echo mine > ${file}`);
+  const stack = new LabStack(cluster, "hand");
+  const deployOn = (constraint: string) => {
+    const db = { image: stack.image("v1"), volumes: ["by_hand:/data"], stop_grace_period: "0s" };
+    return stack.mustDeploy(
+      { db: { ...db, deploy: { placement: { constraints: [constraint] } } } },
+      { by_hand: { external: true } },
+    );
+  };
+  await deployOn("node.hostname == n1");
+  await deployOn("node.hostname != none");
+  await coordinator.must(["volume", "move", "by_hand", "n3"]);
+  await coordinator.must(["stack", "rm", "hand", "--volumes"]);
+  await coordinator.must(["node", "rm", "n3", "--volumes", "--yes"], { timeoutMs: 240_000 });
+  expect(await lab.on("n3", `cat ${file}`)).toBe("mine");
+});
+
 test("a host whose cluster no longer exists joins another cluster with --take-over, and keeps its volumes", async () => {
   const stack = new LabStack(cluster, "late");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s", deploy: { mode: "global" } };

@@ -7,10 +7,12 @@ import { DavitError } from "../../../src/core/model/errors.ts";
 import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
 import { ignoreMissingFile } from "./backup/walk.ts";
 
-/** Rejects with `conflict` if the volume's folder is a link or has a mount point. Other checks refuse driver options. */
+/** Rejects with `conflict` if the volume's folder is a link, has a mount point, or belongs to a driver. */
 export async function checkIsPlainFolder(volume: EngineVolume | undefined): Promise<void> {
-  if (volume?.driver !== "local" || volume.options["device"] !== undefined) return;
+  if (volume === undefined) return;
   const prefix = `cannot replace the data of ${volume.name}`;
+  if (volume.driver !== "local" || volume.options["device"] !== undefined)
+    throw new DavitError("conflict", `${prefix}: it uses a non-local driver or the 'device' option on this node`);
   const mount = findMountInVolume(await readFile(MOUNT_TABLE_PATH, "utf8"), volume.name);
   if (mount !== undefined)
     throw new DavitError("conflict", `${prefix}: a file system is mounted at ${mount}. Unmount it first`);

@@ -144,6 +144,14 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
     );
 }
 
+/** Whether an external volume must stay listed: another stack mounts it, or its replaced data could not come back. */
+export function needsRecord(deploy: DeployContext, volume: Volume): boolean {
+  return (
+    findMountingServiceOutsideStack(deploy, volume) !== undefined ||
+    deploy.state.volume.values().some(({ originalName }) => originalName === volume.name)
+  );
+}
+
 /** Whether a service of another stack mounts the volume, now or in a version to which it can roll back. */
 export function mayHaveOtherStacksData(deploy: DeployContext, volume: Volume): boolean {
   return (
@@ -153,7 +161,7 @@ export function mayHaveOtherStacksData(deploy: DeployContext, volume: Volume): b
 }
 
 /** Returns a service of another stack that mounts the volume, if there is one. */
-export function findMountingServiceOutsideStack({ state, stack }: DeployContext, volume: Volume): Service | undefined {
+function findMountingServiceOutsideStack({ state, stack }: DeployContext, volume: Volume): Service | undefined {
   return [...state.service.values()].find((service) => service.stack !== stack && mountsVolume(state, service, volume));
 }
 
@@ -254,7 +262,9 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
   deploy.changeSet.addChange({ op: "delete", kind: "volumePin", id: volume.id });
   if (volume.external) {
     addStepWithEvent(deploy, "remove", "volume", volume, "its data stays, because it is external");
-    return [];
+    return (volume.backup ?? volume.copy) === undefined
+      ? []
+      : [`volume ${volume.name} is no longer backed up or copied`];
   }
   const {
     changes,

@@ -421,11 +421,15 @@ function findTaskOnOtherNode(
   targetNodeId: NodeId | undefined,
   isConnected: (id: NodeId) => boolean,
 ): Task | undefined {
+  const { isMissing, createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  // A node goes on rejecting a task for as long as it lacks the volume.
+  const hasNoData = isMissing === true || (volume.external && createdOnNodeIds.length === 0);
   return tasksThatFollowData(state, volume).find(
     (task) =>
       task.nodeId !== undefined &&
       task.nodeId !== targetNodeId &&
       isConnected(task.nodeId) &&
+      !(hasNoData && state.taskStatus.get(task.id)?.state === "rejected") &&
       !hasReleasedResources(state, task),
   );
 }
