@@ -3,12 +3,13 @@
 
 import { itemsMissingAfterRestore } from "../commands/restore.ts";
 import { findSecretByName } from "../commands/stacks/stack-secrets.ts";
+import { mountsVolume } from "../commands/volumes/volume-users.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { canonicalJson } from "../model/canonical.ts";
 import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";
 import type { Change } from "../model/records.ts";
-import type { MissingSecret, RestoreRecord } from "../model/restore.ts";
+import type { MissingSecret, MissingService, RestoreRecord } from "../model/restore.ts";
 import type { RoutesSection } from "../model/routes.ts";
 import { secretUses } from "../model/secret.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
@@ -43,6 +44,7 @@ export function recordUnadoptedItems(
     ...itemsMissingAfterRestore(state),
     ...findMissingServices(backup, state, reports),
     ...findMissingSecrets(backup, state, reports),
+    ...findEndedBackups(backup, state),
     ...images.missing,
   ];
   const runningIds = new Set(tasksInReports(backup, reports).map(({ assignment }) => assignment.serviceId));
@@ -73,6 +75,19 @@ export function recordUnadoptedItems(
       describeUndetectableChanges(restore),
     ],
   };
+}
+
+/** The adoption takes backup settings away if they are no longer safe. `davit status` must go on saying so. */
+function findEndedBackups(backup: State, state: State): readonly MissingService[] {
+  return [...state.volume.values()].flatMap((volume) => {
+    const { id, stack } = volume;
+    if (stack === undefined || volume.backup !== undefined || backup.volume.get(id)?.backup === undefined) return [];
+    const service = state.service.values().find((one) => one.stack === stack && mountsVolume(state, one, volume));
+    const description = `${volume.name} is no longer backed up`;
+    return service === undefined
+      ? []
+      : { kind: "service", name: service.name, stack, serviceId: service.id, description };
+  });
 }
 
 function lostTokenNotes(state: State, routes: readonly RoutesSection[]): readonly string[] {

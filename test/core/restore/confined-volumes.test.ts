@@ -11,7 +11,7 @@ import { reconcileInventories } from "../../../src/core/volume-history/reconcile
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
-import { apply, clusterOf as modelOf, restore } from "./restored-world.ts";
+import { apply, clusterOf as modelOf, lacking, restore } from "./restored-world.ts";
 
 function withStack(service: ServiceSpec, isConfined = true): WorldModel {
   const world = modelOf(2);
@@ -79,6 +79,7 @@ test.each([true, false])(
     const { world, notes } = restore(now, backup);
     expect([...world.state.volume.values()].map((volume) => volume.backup === undefined)).toEqual([hasBind]);
     expect(notes.join().includes("shop_data is not backed up until you deploy")).toBe(hasBind);
+    expect(lacking(world).join().includes("shop_data is no longer backed up")).toBe(hasBind);
   },
 );
 
