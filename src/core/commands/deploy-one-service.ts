@@ -22,7 +22,7 @@ import { findServiceForUpdate, restartDependents, type ServiceRef } from "./serv
 import { deployService } from "./stacks/deploy-services.ts";
 import { checkPartOfStack, checkRoutes, type DeployResult } from "./stacks/deploy-stack.ts";
 import { deployVolume } from "./stacks/deploy-volumes.ts";
-import { missingStandbyWarnings, serviceWarnings } from "./stacks/deploy-warnings.ts";
+import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "./stacks/deploy-warnings.ts";
 import type { DeployContext } from "./stacks/deployment.ts";
 import { resolveSecrets } from "./stacks/stack-secrets.ts";
 import { specOf } from "./versions.ts";
@@ -64,6 +64,7 @@ export function deployOneService(
         ...serviceWarnings(state, [spec]),
         ...globalVolumeWarnings(state, spec, [...others, spec], asStack.volumes),
         ...missingStandbyWarnings([spec], context),
+        ...(spec.stack === undefined ? [] : patternTokenWarnings(state, asStack, context)),
       ],
       stack,
       servicesToRestart: new Set(),

@@ -180,6 +180,9 @@ test("an admin who creates a stack that a token's pattern covers is warned once,
   expect(await warningsOf(serving.client, "blog-prod")).toEqual([expect.stringContaining("token for blog-pr*")]);
   for (const name of ["blog-prod", "blog", "ci"]) expect(await warningsOf(serving.client, name)).toEqual([]);
   expect(await warningsOf(ci, "blog-pr1")).toEqual([]);
+  const [service = expect.fail("no service")] = stack({}, {}, "blog-private").services;
+  const spec = { ...service, template: { ...service.template, networks: [] } };
+  expect((await serving.client("POST /v1/services", { body: { spec } })).warnings?.join()).toContain("blog-pr*");
 });
 
 test("a token can run a command for its own service, although a later stack has the prefix of that name", async () => {
