@@ -2,11 +2,12 @@
 // volume or network, takes its configs from the stored ones, and allows a service without a stack. Pure.
 
 import type { ServiceRequest } from "../../contract/services.ts";
+import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Mount } from "../model/mounts.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
-import type { Service } from "../model/records.ts";
+import type { Service, Volume } from "../model/records.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { usedConfigIds } from "../assignments/assignments.ts";
@@ -23,7 +24,7 @@ import { deployService } from "./stacks/deploy-services.ts";
 import { checkPartOfStack, checkRoutes, type DeployResult } from "./stacks/deploy-stack.ts";
 import { deployVolume } from "./stacks/deploy-volumes.ts";
 import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "./stacks/deploy-warnings.ts";
-import type { DeployContext } from "./stacks/deployment.ts";
+import { type DeployContext, isOwnedByOtherStack, nameTakenError } from "./stacks/deployment.ts";
 import { resolveSecrets } from "./stacks/stack-secrets.ts";
 import { specOf } from "./versions.ts";
 
@@ -93,7 +94,7 @@ function checkIdentity(state: State, { name, stack }: ServiceSpec, existing: Ser
     });
 }
 
-function findVolume(state: State, name: string): VolumeSpec | undefined {
+function findVolume(state: State, name: string): Volume | undefined {
   return [...state.volume.values()].find((volume) => volume.name === name);
 }
 
@@ -107,6 +108,10 @@ function checkVolume(state: State, service: ServiceSpec, volume: VolumeSpec): vo
       { hint: "deploy a Compose file instead" },
     );
   const existing = findVolume(state, name);
+  // Swarm lets stacks share a volume by its name. But a confined token may have taken the name before the stack came.
+  const isTokens = existing?.external === false && confinedPatternsOf(state, existing.stack).length > 0;
+  if (isTokens && stack !== undefined && isOwnedByOtherStack(existing, volume))
+    throw nameTakenError("volume", name, existing.stack);
   const isDefault = driver === "local" && Object.keys(driverOpts).length === 0;
   if (existing === undefined || isDefault) return;
   if (existing.driver !== driver || !deepEqual(existing.driverOpts, driverOpts))

@@ -12,7 +12,7 @@ const KEY = "foreignNames";
 export function withForeignNames(state: State, events: readonly EventDraft[]): readonly EventDraft[] {
   let objects: readonly { readonly name: string; readonly stack?: string }[] | undefined;
   return events.map((event) => {
-    const names = new Set(event.stack === undefined ? [] : namesIn(event.message).filter((name) => name.includes("_")));
+    const names = new Set(event.stack === undefined ? [] : namesIn(event.message));
     names.delete(event.subject.name);
     if (names.size === 0) return event;
     objects ??= [state.service, state.volume, state.network, state.secret].flatMap((all) => [...all.values()]);

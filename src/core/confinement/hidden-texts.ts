@@ -45,9 +45,11 @@ const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND =
   /davit (standby add|node (add|update|label|activate|drain|confirm-dead)|secret create(?! --stack)|certificate (add|renew)|upgrade|restore --dismiss)|--from PLACE/;
 
-/** Returns the words of a text that could be names of objects. */
+/** Returns the words of a text that the filter hides if they are names of other stacks' objects. */
 export function namesIn(text: string): readonly string[] {
-  return [...text.matchAll(NAME)].flatMap(([, , name]) => name ?? []);
+  const wordsOf = (part: string): readonly string[] => [...part.matchAll(NAME)].flatMap(([, , name]) => name ?? []);
+  const lists = [NAMES_BEFORE_VERB, NAMES_AFTER_VERB].flatMap((pattern) => text.match(pattern) ?? []);
+  return [...wordsOf(text).filter((name) => name.includes("_")), ...lists.flatMap(wordsOf)];
 }
 
 /** Returns the filter that hides what the token must not see. `formerNames` are of other stacks' objects that may be gone. */

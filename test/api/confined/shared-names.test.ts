@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
 import { createOneOff, createOneOffFromTemplate } from "../../../src/core/commands/one-off.ts";
 import { confine } from "../../../src/core/confinement/confine.ts";
+import { withForeignNames } from "../../../src/core/confinement/foreign-names.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
 import { deploy, refusal } from "../serving.ts";
@@ -242,6 +243,9 @@ test("errors hide the name of a service without a stack that uses the token's se
     expect(message).toMatch(/\(hidden\)|another stack/);
     expect(message).not.toContain("lone");
   }
+  const subject = { kind: "stack", id: "ci", name: "ci" } as const;
+  const event = { type: "task.created", subject, stack: "ci", message: "port 80 is taken by lone" };
+  expect(withForeignNames(backend.model.state, [event])[0]?.data).toEqual({ foreignNames: "lone" });
 });
 
 test("while an admin's `davit run` has a setting without a grant, the token is told to wait", async () => {
@@ -253,4 +257,19 @@ test("while an admin's `davit run` has a setting without a grant, the token is t
   expect(await forbidden(ci("POST /v1/services/{ref}/restart", X))).toMatch(
     /container of davit run.*\nwait until that container has ended$/s,
   );
+});
+
+test("a single service of another stack gets a confined stack's volume only if it calls that external", async () => {
+  const { ci, client } = await setUp();
+  await deploy(ci, withVolume({ name: "ci_eu_d" }));
+  const create = (volume: object) => {
+    const {
+      services: [service = expect.fail("no service")],
+      volumes,
+    } = withVolume(volume, "ci_eu");
+    const spec = { ...service, template: { ...service.template, networks: [] } };
+    return client("POST /v1/services", { body: { spec, volumes } });
+  };
+  expect((await refusal(create({}))).message).toContain("ci_eu_d: it exists and belongs to stack ci");
+  await create({ name: "ci_eu_d", external: true });
 });
