@@ -175,6 +175,8 @@ export function imageReferencesToKeep(state: State): ReadonlySet<string> {
  */
 export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
+  // A reference means one image, even if somebody has pushed another one under a name that looks the same.
+  if (isClusterImage(container.image) && imageReferencesToKeep(state).has(container.image)) return spec;
   const name = normalizeImageName(container.image);
   const visibleImages = [...state.image.values()].filter(
     ({ stack, platform }) => (stack === undefined || stack === spec.stack) && platform !== FOLDER_PLATFORM,
@@ -190,7 +192,7 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   const stored = matches.find(({ stack }) => stack !== undefined) ?? (isOwnMissing ? undefined : matches[0]);
   const image = stored?.reference ?? imageOnlyOnNodes(state, action, spec, missing);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
-  if (isClusterImage(container.image) && !imageReferencesToKeep(state).has(container.image)) {
+  if (isClusterImage(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
     throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
   }

@@ -113,8 +113,8 @@ export type DeletionRequest = {
 
 /**
  * Deletes a volume and its data. Returns false if there is nothing to delete. Rejects with `conflict` if a container
- * that davit does not manage uses it or a file system is mounted in it,
- * with `in_use` if only those of tasks do, or with `unavailable`.
+ * that davit does not manage uses it or a file system is mounted in it, with `in_use` if only containers of tasks use
+ * it, or with `unavailable`.
  */
 export async function deleteVolume(shell: HostCommands, request: DeletionRequest): Promise<boolean> {
   const { volume, clusterId, wasUsed } = request;

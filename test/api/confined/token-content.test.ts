@@ -53,6 +53,16 @@ describe("an image that a confined token has pushed", () => {
     expect((await refusal(update)).message).toContain("has pushed its image");
   });
 
+  test("does not take the place of a reference that it has as its name", async () => {
+    const serving = await setUp();
+    await pushAsToken(serving);
+    const { reference } = [...serving.backend.model.state.image.values()].at(-1) ?? expect.fail("no image");
+    await deploy(serving.client, stack({ image: reference }));
+    await pushAsToken(serving, reference, "2");
+    const { steps } = await deploy(serving.client, stack({ image: reference }));
+    expect(steps.filter(({ kind }) => kind !== "unchanged")).toEqual([]);
+  });
+
   test("gets no bind mount from docker service update", async () => {
     const serving = await setUp();
     await pushAsToken(serving);
