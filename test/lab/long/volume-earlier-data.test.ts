@@ -51,17 +51,22 @@ test("the backup of another cluster in the same repository is neither removed no
   // davit installs restic only on the volume's node, which may be either one
   await lab.copy(await condaProgram("restic"), "n1", "/root/restic");
   const restic = `RESTIC_PASSWORD=${RANDOM_PASSWORD} /root/restic -r /srv/backups/old_data`;
-  await lab.on("n1", `mkdir -p /root/_data; cd /root; echo other > _data/log; ${restic} backup --host old_data _data`);
+  const backUpAsOther = () =>
+    lab.on("n1", `mkdir -p /root/_data; cd /root; echo other > _data/log; ${restic} backup --host old_data _data`);
+  await backUpAsOther();
   const list = async (): Promise<readonly string[]> =>
     (await coordinator.json<readonly SnapshotView[]>(["volume", "snapshots", "old_data"])).map(({ id }) => id);
   const before = await list();
-  expect((await coordinator.cli(["volume", "restore", "old_data", "--yes"])).stderr).toContain(
-    `--snapshot ${before[0]}`,
-  );
   await coordinator.must(["volume", "backup", "old_data", "--verify"]);
   expect(await coordinator.must(["volume", "backup", "old_data"])).toContain("that this volume did not make");
   expect(await coordinator.must(["volume", "backup", "old_data"])).not.toContain("warning");
-  expect(await list()).toEqual([...before, expect.any(String)]);
+  const after = await list();
+  expect(after).toEqual([...before, expect.any(String)]);
+  // This comes last, because keep removes nothing after a failed restore.
+  await backUpAsOther();
+  expect((await coordinator.cli(["volume", "restore", "old_data", "--yes"])).stderr).toContain(
+    `--snapshot ${after.at(-1)}`,
+  );
 }, 900_000);
 
 test("a backup repository with a random password gets a second key, which uses the password that davit derives", async () => {
