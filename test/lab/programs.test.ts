@@ -78,6 +78,26 @@ test("the sandbox has the service's secret, volume and names, and hides the host
   expect(await davit("exec", "-T", "tool", "ls", "-d", "/var/lib/davit")).toBe("/var/lib/davit");
 });
 
+test("a mount inside a folder that other users cannot enter or list does not open that folder", async () => {
+  const modes = ["711", "744", "755"];
+  for (const mode of modes)
+    await lab.on("n1", `mkdir -p -m ${mode} /opt/m${mode}; install -m 644 /dev/null /opt/m${mode}/host`);
+  const look = {
+    "x-davit": { program: true },
+    command: ["sleep", "3600"],
+    configs: modes.map((mode) => ({ source: "own", target: `/opt/m${mode}/own` })),
+    deploy: { placement: { constraints: ["node.hostname == n1"] } },
+  };
+  writeFileSync(
+    join(cwd, "look.yaml"),
+    JSON.stringify({ name: "look", services: { look }, configs: { own: { content: "x" } } }),
+  );
+  await davit("deploy", "-f", "look.yaml");
+  const files = await davit("service", "exec", "look_look", "--", "sh", "-c", "echo /opt/m7*/*");
+  await davit("stack", "rm", "look");
+  expect(files).toBe("/opt/m711/own /opt/m744/own /opt/m755/host /opt/m755/own");
+});
+
 test("an update stops the old program with its signal, and a rollback brings its files back", async () => {
   await deploy("v2");
   expect(await page()).toMatch(/^v2 /);

@@ -21,7 +21,12 @@ export async function createSandboxRoot(root: string, targets: readonly string[]
     if (entry.kind === "copy") await copyFile(entry.path, destination);
   }
   // The agent's umask must not keep the program out.
-  for (const folder of new Set(paths.map(({ path }) => dirname(path)))) await chmod(`${root}${folder}`, 0o755);
+  const folders = new Set(paths.map(({ path }) => dirname(path)));
+  for (const folder of folders) {
+    await chmod(`${root}${folder}`, 0o755);
+    // The loop also visits the parents that it adds.
+    folders.add(dirname(folder));
+  }
   // The prefix "-" makes systemd skip a path that no longer exists on the host.
   return paths.flatMap(({ kind, path }) =>
     kind === "mount" ? { source: `-${path}`, target: path, readOnly: true } : [],
@@ -32,6 +37,8 @@ function readHostEntry(path: string): HostEntry | undefined {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined || (stats.mode & PUBLIC_BITS) === 0) return undefined;
   if (stats.isSymbolicLink()) return { kind: "link", to: readlinkSync(path) };
-  if (stats.isDirectory()) return { kind: "folder", list: () => readdirSync(path).toSorted() };
+  // Entries that are mounted one by one no longer have the protection of their folder's mode.
+  const isOpen = (stats.mode & PUBLIC_BITS) === PUBLIC_BITS;
+  if (stats.isDirectory()) return { kind: "folder", list: () => (isOpen ? readdirSync(path).toSorted() : []) };
   return stats.isFile() ? { kind: "file" } : undefined;
 }
