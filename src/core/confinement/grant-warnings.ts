@@ -4,6 +4,7 @@
 import { describeCoveringGrant, type GrantChange } from "../commands/grants.ts";
 import { currentVersion } from "../commands/versions.ts";
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
+import { mountsVolume } from "../commands/volumes/volume-users.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
 import { coversHost } from "../model/ingress.ts";
 import type { Volume } from "../model/records.ts";
@@ -45,7 +46,15 @@ function stacksReachedBy(state: State, grant: string): readonly string[] {
   const objects = (["secret", "volume", "network"] as const).flatMap((kind) =>
     [...state[kind].values()].filter(({ name }) => isGranted([grant], grantOf(kind, name))),
   );
-  const services = [...state.service.values()].filter((service) => serves(currentVersion(state, service).spec, grant));
+  // After a restore, only its users tell whose data a volume has.
+  const unclaimed = [...state.volume.values()].filter(
+    (volume) => volume.isUnclaimed === true && objects.includes(volume),
+  );
+  const services = [...state.service.values()].filter(
+    (service) =>
+      serves(currentVersion(state, service).spec, grant) ||
+      unclaimed.some((volume) => mountsVolume(state, service, volume)),
+  );
   const images = [...state.image.values()].filter(({ name }) =>
     isGranted([grant], grantOf("image", grantedNameOf(name))),
   );

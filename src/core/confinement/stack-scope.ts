@@ -27,8 +27,8 @@ export class StackScope {
   readonly grants: readonly string[];
   readonly #state: State;
   readonly #owners = new Map<OwnedKind, ReadonlyMap<string, string | undefined>>();
-  /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
-  readonly #longerPrefixes: readonly string[];
+  /** The other stacks and patterns that start with this stack's prefix, such as `shop_a` for the stack `shop`. */
+  readonly #longerStacks: readonly string[];
   readonly #reserved: Reserved;
   #formerNames: ReadonlySet<string> | undefined;
   #hostPorts: readonly PortSpec[] | undefined;
@@ -41,9 +41,7 @@ export class StackScope {
     this.grants = grantsOf(state, stack);
     this.#state = state;
     this.#reserved = reservedForOthers(state, stack);
-    this.#longerPrefixes = knownStacks(state)
-      .filter((other) => other.startsWith(`${stack}_`))
-      .map((other) => (other.endsWith("*") ? other.slice(0, -1) : `${other}_`));
+    this.#longerStacks = knownStacks(state).filter((other) => other.startsWith(`${stack}_`));
   }
 
   owns(kind: OwnedKind, name: string): boolean {
@@ -57,7 +55,7 @@ export class StackScope {
     if (kind === "service" && owners.get(name.replace(/-run-[0-9a-z]{6}$/, "")) === this.stack) return true;
     if (kind !== "config" && this.#reserved.names[kind].includes(name)) return false;
     if (this.wasOthers(kind, name)) return false;
-    return hasPrefix && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
+    return hasPrefix && !this.#longerStacks.some((pattern) => fitsStack(name, pattern));
   }
 
   /** Whether a removed object of this name was shared or another stack's: see former-names.ts. */
@@ -229,6 +227,12 @@ function deployedRoutes(state: State, stack: string): DeployedRoutes {
   return { own: routesOf(true), others: [...routesOf(false), dashboardOf(state) ?? []].flat() };
 }
 
+/** Whether the name starts with a stack that the pattern covers, and an underscore. */
+function fitsStack(name: string, pattern: string): boolean {
+  if (!pattern.endsWith("*")) return name.startsWith(`${pattern}_`);
+  return name.startsWith(pattern.slice(0, -1)) && name.includes("_", pattern.length - 1);
+}
+
 /** Whether only one stack can have an object of this name. `shop_a_data` fits both `shop` and `shop_a`. */
 export function fitsOneStack(name: string): boolean {
   return name.split("_").length <= 2;
@@ -246,10 +250,11 @@ export function visibleGrants({ stackGrants = [] }: Cluster, pattern: string): r
 
 /** Returns the names and patterns of the stacks that have an object or a token, or that a restore has found missing. */
 function knownStacks(state: State): readonly string[] {
-  const records = [state.service, state.volume, state.network, state.secret, state.userToken].flatMap(
+  const records = [state.service, state.volume, state.network, state.secret].flatMap(
     (byId): readonly { readonly stack?: string }[] => [...byId.values()],
   );
-  const items = [...records, ...namedConfigsOf(state), ...itemsMissingAfterRestore(state)];
+  const tokens = [...state.userToken.values()].filter(({ revokedAtMs }) => revokedAtMs === undefined);
+  const items = [...records, ...tokens, ...namedConfigsOf(state), ...itemsMissingAfterRestore(state)];
   return [...new Set(items.flatMap(({ stack }) => stack ?? []))];
 }
 

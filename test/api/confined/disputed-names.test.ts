@@ -83,3 +83,8 @@ test("a shared secret that the confined stack uses as its own gets no new value 
   await grant(serving, "ci", "secret=ci_key");
   await update();
 });
+
+test("a grant for a volume without an owner warns of the stack that mounts it", async () => {
+  const warnings = JSON.stringify(await grant(await withDisownedVolume(), "blog", "volume=ci_a_d"));
+  expect(warnings).toContain("something of another stack: ci");
+});

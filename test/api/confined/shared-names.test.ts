@@ -273,3 +273,12 @@ test("a single service of another stack gets a confined stack's volume only if i
   expect((await refusal(create({}))).message).toContain("ci_eu_d: it exists and belongs to stack ci");
   await create({ name: "ci_eu_d", external: true });
 });
+
+test("a token's pattern reserves only names that its stacks could have, and only until it is revoked", async () => {
+  const serving = await setUp();
+  await confinedTo(serving, "ci_pr*");
+  await deploy(serving.ci, withVolume({ name: "ci_proxy" }));
+  await forbidden(deploy(serving.ci, withVolume({ name: "ci_pr1_d" })));
+  await serving.client("DELETE /v1/tokens/{ref}", { ref: "deployer of ci_pr" });
+  await deploy(serving.ci, withVolume({ name: "ci_pr1_d" }));
+});
