@@ -278,7 +278,7 @@ test("a token's pattern reserves only names that its stacks could have, and only
   const serving = await setUp();
   await confinedTo(serving, "ci_pr*");
   await deploy(serving.ci, withVolume({ name: "ci_proxy" }));
-  await forbidden(deploy(serving.ci, withVolume({ name: "ci_pr1_d" })));
+  expect(await forbidden(deploy(serving.ci, withVolume({ name: "ci_pr1_d" })))).toContain("is reserved");
   await serving.client("DELETE /v1/tokens/{ref}", { ref: "deployer of ci_pr" });
   await deploy(serving.ci, withVolume({ name: "ci_pr1_d" }));
 });
