@@ -119,7 +119,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if (conflict.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
-      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${newestCopyNote(state, volume)}${noCopyAdvice}`,
+      hint: `bring that node back, or add it again with davit node add. If the node or its data is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${newestCopyNote(state, volume)}${noCopyAdvice}`,
     };
   if (conflict.kind === "untied")
     return isMountedByTyingService(state, volume)

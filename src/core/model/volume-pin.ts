@@ -81,6 +81,11 @@ export type VolumePin = {
   readonly wasResetToEmpty?: true;
   /** The `outsidePaths` that the node with the current data has last reported. */
   readonly outsidePaths?: readonly string[];
+  /**
+   * The data that other nodes had in use when they answered a restored coordinator, while it still waited for further
+   * nodes. If such data is gone by the last answer, nothing else may show that the pinned data is superseded.
+   */
+  readonly earlyCopies?: readonly { readonly nodeId: NodeId; readonly lineage: Lineage }[];
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;
   /**

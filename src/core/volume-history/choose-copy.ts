@@ -84,8 +84,10 @@ export function findNewestCopy(
   pin: VolumePin,
   copies: readonly DataCopy[],
   mountingNodeIds: readonly NodeId[],
+  nameOf: (id: NodeId) => string,
 ): CopyChoice {
-  const lineages = [...reportedLineages(copies), ...(pin.lineage === undefined ? [] : [pin.lineage])];
+  const { earlyCopies = [] } = pin;
+  const lineages = [...reportedLineages(copies), ...[pin, ...earlyCopies].flatMap(({ lineage }) => lineage ?? [])];
   const newestGenerations = new Set(
     lineages
       .map(({ generation }) => generation)
@@ -111,8 +113,13 @@ export function findNewestCopy(
   const isOnChosenCopyOrPin = (generation: string): boolean =>
     generation === chosen?.history?.lineage.generation || (isPinCurrent && generation === pin.lineage?.generation);
   const missingGenerations = [...newestGenerations].filter((generation) => !isOnChosenCopyOrPin(generation));
-  if (missingGenerations.length > 0) return { kind: "missing", nodes: recordedNodesOf(copies, missingGenerations) };
-  return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
+  if (missingGenerations.length === 0) return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
+  const places = [
+    ...copies.flatMap(({ history }) => history?.supersededBy ?? []),
+    ...earlyCopies.map((copy) => ({ lineage: copy.lineage, node: nameOf(copy.nodeId) })),
+  ];
+  const names = places.flatMap(({ lineage, node }) => (missingGenerations.includes(lineage.generation) && node) || []);
+  return { kind: "missing", nodes: [...new Set(names)].sort() };
 }
 
 /** Returns the one of several conflicting copies that had superseded all the others, as after a promotion. */
@@ -122,11 +129,4 @@ export function findSuccessor(copies: readonly DataCopy[], nodeIds: readonly Nod
   return nodeIds.find((id) =>
     nodeIds.every((other) => other === id || isBeforeGeneration(historyOn(other), historyOn(id)?.lineage)),
   );
-}
-
-/** Returns the names of the nodes that have these generations, according to the histories of superseded copies. */
-function recordedNodesOf(copies: readonly DataCopy[], generations: readonly string[]): readonly string[] {
-  const successors = copies.flatMap(({ history }) => history?.supersededBy ?? []);
-  const names = successors.flatMap(({ lineage, node }) => (generations.includes(lineage.generation) && node) || []);
-  return [...new Set(names)].sort();
 }

@@ -181,7 +181,7 @@ function withOutsidePaths(pin: VolumePin, copies: readonly DataCopy[]): VolumePi
   return outsidePaths.length === 0 ? rest : { ...rest, outsidePaths };
 }
 
-function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {
+function withoutConflict({ conflict: _conflict, earlyCopies: _earlyCopies, ...pin }: VolumePin): VolumePin {
   return pin;
 }
 
@@ -288,7 +288,7 @@ function rebuildPin(
       history !== undefined || labels["davit.cluster"] === clusterId || pin.nodeIds.includes(nodeId),
   );
   const mountingNodeIds = nodesUsingVolume(state, volume).filter((nodeId) => inventories.has(nodeId));
-  const newest = findNewestCopy(pin, copies, mountingNodeIds);
+  const newest = findNewestCopy(pin, copies, mountingNodeIds, (id) => nodeName(state, id));
   // A running task did not end the wait for a node, so it does not after that node's removal either.
   const isSettledByTask =
     mountingNodeIds.length > 0 && removedHostNames(context.unreportedHosts, volume.id).length === 0;

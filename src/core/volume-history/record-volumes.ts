@@ -17,6 +17,7 @@ import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { copiesOf, isMissingOnNode } from "./inventory.ts";
 import type { PinReconcileContext } from "./reconcile-pin.ts";
 import { findReusedVolumes } from "./reused-volumes.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
@@ -70,9 +71,9 @@ export function recordUnknownVolumes(context: PinReconcileContext, nodes: readon
 }
 
 /**
- * Creates pins from the reports of these nodes, while a restored coordinator still waits for other nodes. Only volumes
- * without a pin get one. If the reported data is deleted during the wait, the pin shows that data is missing, so the
- * service does not start with an empty volume. Which copy is the newest is still decided when the last node answers.
+ * Records the reports of these nodes in the pins, while a restored coordinator still waits for other nodes. If the
+ * reported data is deleted during the wait, the pin shows that data is missing, so the service does not start with an
+ * empty volume or an older copy. Which copy is the newest is still decided when the last node answers.
  */
 export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly Node[]): void {
   const { state, inventories, changeSet } = context;
@@ -81,11 +82,24 @@ export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly
   const ownVolumes = [...state.volume.values()].filter((volume) => !reused.has(volume));
   for (const volume of [...ownVolumes, ...recordUnknownVolumes(context, nodes)]) {
     const { id, name } = volume;
-    if (state.volumePin.has(id) || state.volumeDeletion.has(name) || !tracksDataHistory(volume)) continue;
-    const { nodeId, history } = copiesOf(inventories, name).find((copy) => copy.history?.role === "primary") ?? {};
-    if (nodeId === undefined || history === undefined || isMountedByGlobalService(state, volume)) continue;
-    changeSet.addChange(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId], lineage: history.lineage }));
+    if (state.volumeDeletion.has(name) || !tracksDataHistory(volume)) continue;
+    const copies = copiesOf(inventories, name).flatMap(({ nodeId, history }) =>
+      history?.role === "primary" ? { nodeId, lineage: history.lineage } : [],
+    );
+    const [first] = copies;
+    if (first === undefined || isMountedByGlobalService(state, volume)) continue;
+    const stored = state.volumePin.get(id);
+    const pin = stored ?? { id, nodeIds: [first.nodeId], createdOnNodeIds: [first.nodeId], lineage: first.lineage };
+    const next = withEarlyCopies(pin, copies);
+    if (next !== stored) changeSet.addChange(putPin(next));
   }
+}
+
+function withEarlyCopies(pin: VolumePin, copies: NonNullable<VolumePin["earlyCopies"]>): VolumePin {
+  const { nodeIds, earlyCopies = [] } = pin;
+  const knownNodeIds = new Set([...nodeIds, ...earlyCopies.map(({ nodeId }) => nodeId)]);
+  const added = copies.filter(({ nodeId }) => !knownNodeIds.has(nodeId));
+  return added.length === 0 ? pin : { ...pin, earlyCopies: [...earlyCopies, ...added] };
 }
 
 /**

@@ -1167,6 +1167,22 @@ test("a volume is reported as missing if its data is deleted while a restored co
   expect(cluster.view()).toMatchObject({ nodes: ["n1"], isMissing: true });
 });
 
+test("superseded data is not used if the newer data is deleted while a restored coordinator waits for a node", async () => {
+  const cluster = await started(COPY);
+  const backup = cluster.backUp();
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  await cluster.write("on n2");
+  await cluster.restore(backup);
+  cluster.disk("n2").entries.delete("data");
+  await cluster.wait(3 * RENEWAL_TURN_MS);
+  cluster.setReady("n1", true);
+  await cluster.wait();
+  await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n2");
+  await cluster.use("data", "n1");
+  expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
 test("data that `volume forget --node` has chosen counts as gone if it is deleted before a task has used it", async () => {
   const cluster = await started();
   await cluster.move("n2");
