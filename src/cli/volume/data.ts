@@ -151,7 +151,7 @@ async function checkArchiveFile(context: CliContext, ref: string): Promise<numbe
     `cannot import ${ref}`,
     decompressed(file),
     (_contents, diskBytes) => (neededBytes = diskBytes),
-    { checksHardLinks: true },
+    { checksPaths: true },
   );
   try {
     while ((await chunks.next()).done !== true);

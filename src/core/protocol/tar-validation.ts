@@ -3,6 +3,7 @@
 // Pure except for its own buffer.
 
 import { DavitError } from "../model/errors.ts";
+import { ArchiveTree } from "./archive-tree.ts";
 
 const BLOCK_BYTES = 512;
 /** The unit in which common file systems allocate space. */
@@ -41,15 +42,15 @@ export type ArchiveContents = {
  * has a path that tar refuses, or is followed by another archive.
  * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
  * on, and may throw to reject the archive. `diskBytes` estimates the disk space that the unpacked entries need.
- * `checksHardLinks` also rejects a hard link without its target. That keeps all paths in memory.
+ * `checksPaths` also rejects entries that do not fit together. That keeps all paths in memory.
  */
 export async function* validateTarStream(
   action: string,
   chunks: AsyncIterable<Uint8Array>,
   onEnd: (contents: ArchiveContents, diskBytes: number) => void = () => undefined,
-  { checksHardLinks = false }: { readonly checksHardLinks?: boolean } = {},
+  { checksPaths = false }: { readonly checksPaths?: boolean } = {},
 ): AsyncGenerator<Uint8Array> {
-  const reader = readEntries(action, checksHardLinks ? createHardLinkCheck(action) : () => undefined);
+  const reader = readEntries(action, checksPaths ? createPathCheck(action) : () => undefined);
   let step = reader.next();
   let buffered: Uint8Array[] = [];
   let readBytes = 0;
@@ -103,20 +104,23 @@ type Overrides = { readonly path?: string; readonly linkTarget?: string; readonl
 
 type EntryCheck = (path: string, header: Buffer, overrides: Overrides) => void;
 
-/** tar can unpack a hard link only if its target is an earlier entry. */
-function createHardLinkCheck(action: string): EntryCheck {
-  const paths = new Set<string>();
+function createPathCheck(action: string): EntryCheck {
+  const tree = new ArchiveTree();
   return (path, header, { linkTarget = parseText(header.subarray(157, 257)) }) => {
-    if (typeOf(header) === "1" && !paths.has(segmentsOf(linkTarget).join("/")))
-      throw new DavitError(
-        "invalid_input",
-        `${action}: the archive lacks the target of the hard link ${JSON.stringify(path)}`,
-        {
-          hint: "make the archive again with: tar -c -C FOLDER .",
-        },
-      );
-    paths.add(segmentsOf(path).join("/"));
+    const type = typeOf(header);
+    const problem =
+      type === "1"
+        ? tree.addHardLink(segmentsOf(path), segmentsOf(linkTarget))
+        : tree.add(segmentsOf(path), isFolderEntry(type, path) ? "folder" : "file");
+    if (problem !== undefined)
+      throw new DavitError("invalid_input", `${action}: tar could not unpack ${JSON.stringify(path)}: ${problem}`, {
+        hint: "make the archive again with: tar -c -C FOLDER .",
+      });
   };
+}
+
+function isFolderEntry(type: string, path: string): boolean {
+  return type === "5" || type === "D" || path.endsWith("/");
 }
 
 function typeOf(header: Buffer): string {
@@ -155,7 +159,7 @@ function* readEntries(
     const path = overrides.path ?? parsePath(header);
     if (path.split("/").includes("..")) throw parentFolderError(action, path);
     checkEntry(path, header, overrides);
-    const isFolder = type === "5" || type === "D" || path.endsWith("/");
+    const isFolder = isFolderEntry(type, path);
     if (!isFolder) files++;
     diskBytes += isFolder ? DISK_BLOCK_BYTES : Math.ceil(size / DISK_BLOCK_BYTES) * DISK_BLOCK_BYTES;
     const [first = "", ...rest] = segmentsOf(path);

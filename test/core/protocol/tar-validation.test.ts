@@ -1,6 +1,9 @@
 // Tests that a truncated or damaged tar archive is detected, regardless of how it is split into chunks.
 
 import fc from "fast-check";
+import { mkdtempSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { type ArchiveContents, validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
 import { tarOf } from "../../tar-archive.ts";
@@ -98,10 +101,24 @@ test("a tar archive with a path that leads to a parent folder is rejected, becau
 
 test.each(["gnu", "posix"])("a hard link whose target is missing is found in a %s tar archive", async (format) => {
   const check = (archive: Uint8Array): Promise<unknown> =>
-    Array.fromAsync(validateTarStream("import data", inPieces(archive, [700]), undefined, { checksHardLinks: true }));
+    Array.fromAsync(validateTarStream("import data", inPieces(archive, [700]), undefined, { checksPaths: true }));
   for (const name of ["a", "é".repeat(90)]) {
     const [files, words] = [`echo 1 > ${name}; ln ${name} link`, `--format=${format} ./${name} link`];
     await check(tarOf(files, words));
     await expect(check(tarOf(files, `${words} | tar --delete ./${name}`))).rejects.toThrow("lacks the target");
   }
+});
+
+test.each([
+  ["a file below a file", "--transform=s,^b,a, a b/c", '"a" is not a folder'],
+  ["a file in place of a full folder", "--transform=s,^b,a, b a", "also has a folder"],
+  ["a name that is too long", `--transform=s,^a,${"é".repeat(128)}, a`, "more than 255 bytes"],
+  ["a folder in place of a file", "--transform=s,^b,a, a b", "accepted"],
+  ["a folder that follows its files", "b/c b", "accepted"],
+])("the check of an archive's paths agrees with tar about %s", async (_, words, expected) => {
+  const archive = tarOf("mkdir b; touch a b/c", words);
+  const chunks = validateTarStream("import data", inPieces(archive, [700]), undefined, { checksPaths: true });
+  expect(await Array.fromAsync(chunks).then(() => "accepted", String)).toContain(expected);
+  const unpacked = Bun.spawnSync(["tar", "-x", "-C", mkdtempSync(join(tmpdir(), "davit-tar-"))], { stdin: archive });
+  expect(unpacked.success).toBe(expected === "accepted");
 });
