@@ -5,10 +5,14 @@ export const MOUNT_TABLE_PATH = "/proc/self/mounts";
 
 /** Returns a mount point at or below the volume's data. `mountTable` is the text of MOUNT_TABLE_PATH. */
 export function findMountInVolume(mountTable: string, volume: string): string | undefined {
-  // Docker's folder may be reached through a link, so only the end of the volume's path is known.
   return mountTable
     .split("\n")
     .flatMap((line) => line.split(" ")[1] ?? [])
-    .find((path) => `${path}/`.includes(`/${volume}/_data/`))
+    .find((path) => isPathInVolume(path, volume))
     ?.replaceAll(String.raw`\040`, " ");
+}
+
+/** Docker's folder may be reached through a link, so only the end of the volume's path is known. */
+export function isPathInVolume(path: string, volume: string): boolean {
+  return `${path}/`.includes(`/${volume}/_data/`);
 }

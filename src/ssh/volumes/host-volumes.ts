@@ -1,7 +1,7 @@
 // Lists, measures and deletes Docker volumes on a host with the Docker CLI. Used to find existing data when a host
 // joins the cluster, and to delete the data of a removed volume.
 
-import { findMountInVolume, MOUNT_TABLE_PATH } from "../../core/facts/volume-mounts.ts";
+import { findMountInVolume, MOUNT_TABLE_PATH, isPathInVolume } from "../../core/facts/volume-mounts.ts";
 import type { FilesSince } from "../../core/facts/waiting-deletions.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -63,20 +63,14 @@ export async function continuedOldCopies(
   const unchanged = await readTable(hosts.old, scriptArgv("davit-unchanged", unchangedScript, ...names));
   if (unchanged.length === 0) return [];
   // A container that davit does not manage may write to the copy between this check and the deletion.
-  const listMounts = [
-    "docker",
-    "ps",
-    "--all",
-    "--no-trunc",
-    "--format",
-    '{{if not (.Label "davit.task")}}{{.Mounts}}{{end}}',
-  ];
-  const mounted = (await readTable(hosts.old, listMounts)).flatMap((words) => words.join(" ").split(","));
+  const unmanaged = (await listContainers(hosts.old)).filter(({ isTask }) => !isTask);
   const namesAndTimes = unchanged.flatMap(([name = "", , time = ""]) => [name, time]);
   const counts = await readTable(hosts.current, scriptArgv("davit-old-files", countOldFilesScript, ...namesAndTimes));
   return unchanged.flatMap(([name = "", files]) => {
     const remainingFiles = counts.find(([other]) => other === name)?.[1];
-    return !mounted.includes(name) && Number(remainingFiles) >= Number(files) / 2 ? [name] : [];
+    return !unmanaged.some((container) => hasMounted(container, name)) && Number(remainingFiles) >= Number(files) / 2
+      ? [name]
+      : [];
   });
 }
 
@@ -121,16 +115,35 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   const ownerClusterId = (await listVolumes(shell)).get(volume);
   if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
   await checkHasNoMount(shell, volume);
+  const users = (await listContainers(shell)).filter((container) => hasMounted(container, volume));
+  if (users.length > 0)
+    throw new DavitError(
+      users.every(({ isTask }) => isTask) ? "in_use" : "conflict",
+      `container ${users.map(({ name }) => name).join(", ")} uses it`,
+      { hint: "remove that container" },
+    );
   const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
   if (exitCode === 0) return true;
-  const filter = ["--filter", `volume=${volume}`, "--format", '{{.Names}} {{.Label "davit.task"}}'];
-  const containers = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
-  const rows = containers.stdout.split("\n").flatMap((line) => (line === "" ? [] : [line.split(" ")]));
-  const names = rows.map(([name = ""]) => name);
-  const code = rows.some(([, task = ""]) => task === "") ? "conflict" : "in_use";
-  if (names.length > 0)
-    throw new DavitError(code, `container ${names.join(", ")} uses it`, { hint: "remove that container" });
   throw new DavitError("unavailable", lastLine(stderr));
+}
+
+/** `mounts` has the names of volumes and the paths of bind mounts. */
+type Container = { readonly name: string; readonly isTask: boolean; readonly mounts: readonly string[] };
+
+async function listContainers(shell: HostCommands): Promise<readonly Container[]> {
+  const argv = ["docker", "ps", "--all", "--no-trunc", "--format", '{{.Names}} {{.Label "davit.task"}} {{.Mounts}}'];
+  const { exitCode, stdout, stderr } = await shell.exec(argv, { root: true, timeoutMs: SIZES_TIMEOUT_MS });
+  if (exitCode !== 0)
+    throw new DavitError("unavailable", `cannot list the containers of ${shell.target}: ${lastLine(stderr)}`);
+  return stdout.split("\n").map((line) => {
+    const [name = "", task, ...words] = line.split(" ");
+    return { name, isTask: task !== "", mounts: words.join(" ").split(",") };
+  });
+}
+
+/** Docker itself does not protect a volume whose folder a container mounts by its path. */
+function hasMounted({ mounts }: Container, volume: string): boolean {
+  return mounts.some((mount) => mount === volume || isPathInVolume(mount, volume));
 }
 
 async function checkHasNoMount(shell: HostCommands, volume: string): Promise<void> {

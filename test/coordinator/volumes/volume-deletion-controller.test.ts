@@ -219,8 +219,8 @@ test("a node deletes at most 16 volumes at a time", async () => {
 });
 
 test.each([
-  ["ends if a user's own container mounts the old copy", "look \n", true],
-  ["waits if only the container of an ended task mounts the old copy", "db task1\n", false],
+  ["ends if a user's own container mounts the old copy", "look  data\n", true],
+  ["waits if only the container of an ended task mounts the old copy", "db task1 data\n", false],
 ])("a prune %s", async (_, containers, isKept) => {
   const shop = new Shop();
   const { volumePin, volumeDeletion } = shop.world.state;

@@ -14,10 +14,12 @@ function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string,
   return {
     target: "n1",
     exec: async ([, noun = "", verb = "", ...words]) => {
-      if (noun === "ps") {
-        const volume = words[0] === "--filter" ? words[1]?.replace("volume=", "") : undefined;
-        return done(volume === undefined ? "" : `${holders[volume] ?? ""}\n`);
-      }
+      if (noun === "ps")
+        return done(
+          Object.entries(holders)
+            .map(([mount, name]) => `${name}  ${mount}\n`)
+            .join(""),
+        );
       if (verb === "ls") return done([...volumes].map(([name, maker]) => `${name} ${maker}\n`).join(""));
       const [name = ""] = words;
       if (holders[name] !== undefined) return { exitCode: 1, stdout: "", stderr: "Error: volume is in use\n" };
@@ -46,6 +48,13 @@ test("davit deletes a Docker volume only if a task has used it or this cluster c
 test("deleting a volume that is in use fails with the name of the container that uses it", async () => {
   const engine = engineOf(new Map([["data", "ours"]]), { data: "backup" });
   await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container backup uses it");
+});
+
+test("a volume is not deleted while a container mounts its folder by its path", async () => {
+  const volumes = new Map([["data", "ours"]]);
+  const engine = engineOf(volumes, { "/docker/volumes/data/_data/my photos": "own", "/docker/volumes": "monitor" });
+  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container own uses it");
+  expect(volumes.size).toBe(1);
 });
 
 test("when measuring volume sizes times out, the sizes measured so far are returned", async () => {
@@ -84,7 +93,7 @@ test("an old copy that somebody's own container mounts does not count as continu
     target: "n1",
     exec: async ([program]) => ({
       exitCode: 0,
-      stdout: program === "docker" ? "\n/a b,used\n" : "used 3 1\nidle 3 1\n",
+      stdout: program === "docker" ? "db task1 idle\nown  /a b,used\n" : "used 3 1\nidle 3 1\n",
       stderr: "",
     }),
   };
