@@ -1,7 +1,6 @@
 // Tests the dashboard's pages for stacks, functions, routes, secrets, images and backups in a real browser.
 
 import { expect, test } from "vitest";
-import { recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
@@ -16,6 +15,7 @@ import {
   useCurrentAgents,
 } from "./resources.ts";
 import { createShopOpener } from "./shop.ts";
+import { recordRunFailure } from "../../src/core/commands/volumes/backup-results.ts";
 
 const openShop = createShopOpener();
 

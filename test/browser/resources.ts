@@ -3,12 +3,12 @@
 
 import { expect, vi } from "vitest";
 import { addImage } from "../../src/core/commands/images.ts";
-import { recordBackup, recordRestoreStaged } from "../../src/core/commands/volumes/volume-backups.ts";
 import { completeTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, type Serving } from "../api/serving.ts";
 import { load } from "../compose/harness.ts";
 import { POLL_OPTIONS } from "../dashboard/serving.ts";
+import { recordBackup, recordRestoreStaged } from "../../src/core/commands/volumes/backup-results.ts";
 
 const FUNCTION = `
 services:

@@ -1,7 +1,6 @@
 // Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
-import { recordBackup, recordRunFailure, recordWaitReason } from "../../src/core/commands/volumes/volume-backups.ts";
 import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -12,6 +11,7 @@ import { commandContext } from "../fakes/command-context.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
+import { recordBackup, recordRunFailure, recordWaitReason } from "../../src/core/commands/volumes/backup-results.ts";
 
 async function shop(): Promise<Serving> {
   const serving = await serve();

@@ -14,7 +14,6 @@ import {
   startedTransfers,
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "../../core/commands/volumes/move-space.ts";
-import { recordEmptiedVolume } from "../../core/commands/volumes/volume-backups.ts";
 import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
 import { checkDeletesOnlyCurrentData, checkNoOtherData } from "../../core/facts/volume-replicas.ts";
 import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
@@ -32,6 +31,7 @@ import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import type { OpenStream } from "../open-streams.ts";
 import { volumeView } from "./volume-views.ts";
+import { recordEmptiedVolume } from "../../core/commands/volumes/backup-results.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;
 

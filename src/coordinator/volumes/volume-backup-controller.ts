@@ -37,15 +37,7 @@ import {
   recordRepositoryCheck,
   repositoryCheckKey,
 } from "../../core/commands/volumes/repository-checks.ts";
-import {
-  recordRestoreStaged,
-  recordBackup,
-  backupRecordOf,
-  repositoryOf,
-  recordRunFailure,
-  recordWaitReason,
-  recordVerification,
-} from "../../core/commands/volumes/volume-backups.ts";
+import { backupRecordOf, repositoryOf } from "../../core/commands/volumes/volume-backups.ts";
 import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import {
   isRepositoryMissing,
@@ -68,6 +60,13 @@ import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { BackupTarget } from "./repository-client.ts";
 import type { ResticClient } from "./restic-client.ts";
+import {
+  recordRestoreStaged,
+  recordBackup,
+  recordRunFailure,
+  recordWaitReason,
+  recordVerification,
+} from "../../core/commands/volumes/backup-results.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;

@@ -16,8 +16,9 @@ import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volu
 import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { backupRecordOf, withLastUsedBackupSettings, repositoryOf, volumeEvent } from "./volume-backups.ts";
+import { backupRecordOf, withLastUsedBackupSettings, repositoryOf } from "./volume-backups.ts";
 import { mustWaitForTransfer } from "./transfer-stages.ts";
+import { volumeEvent } from "./backup-results.ts";
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;

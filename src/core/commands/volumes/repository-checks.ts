@@ -13,8 +13,9 @@ import { type CommandOutcome, unchanged } from "../command.ts";
 import { findSecretByName } from "../stacks/stack-secrets.ts";
 import { ownsRepository } from "./backup-ownership.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
-import { backupRecordOf, volumeEvent } from "./volume-backups.ts";
+import { backupRecordOf } from "./volume-backups.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
+import { volumeEvent } from "./backup-results.ts";
 
 /**
  * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep

@@ -1,15 +1,7 @@
-// Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
-// result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes runs. Pure.
+// Defines the commands that request a volume backup, verification or restore. A run is a stored record, so it survives
+// a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
-import type { ErrorKind } from "../../../contract/constants.ts";
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
-import {
-  DAMAGE_ADVICE,
-  failurePeriodOf,
-  indicatesRepositoryDamage,
-  lastBackupWarnings,
-  PREVIOUS_DATA_WARNING,
-} from "../../facts/volume-backups.ts";
 import {
   checkDeletesOnlyCurrentData,
   checkNoOtherData,
@@ -18,35 +10,18 @@ import {
 import { checkNotPaused, restoreInProgressHint, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
-import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
-import type { EventDraft, Volume } from "../../model/records.ts";
-import type {
-  BackupRun,
-  BackupOperation,
-  BackupSource,
-  DataOrigin,
-  KeptBackups,
-  RetentionPause,
-  SnapshotSize,
-  VolumeBackup,
-} from "../../model/volume-backup.ts";
+import type { Volume } from "../../model/records.ts";
+import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
 import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
-import { FOREIGN_SNAPSHOT_MESSAGE } from "../../protocol/backup-calls.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { releaseBackupRepositories, ownsRepository } from "./backup-ownership.ts";
 import { unclaimedVolume } from "./backup-sources.ts";
-import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { endRestore } from "./end-restores.ts";
-import { putPin } from "./node-data.ts";
-import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
+import { resolveDataSource, resolveImportTarget } from "./volume-transfers.ts";
 import { abandonVolumeData } from "./volumes.ts";
-
-/** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
-const MAX_FAILURES = 3;
 
 type BackupCommandInput = { readonly ref: string; readonly worldOf: (state: State) => World };
 
@@ -240,7 +215,7 @@ function withoutBrokenMove(state: State, { id }: Volume, { isConnected }: Pick<R
 }
 
 /** Marks the volume's data on all other nodes as stale. Returns the changes, the events and the resulting state. */
-function abandonDataOnOtherNodes(
+export function abandonDataOnOtherNodes(
   state: State,
   { id }: Volume,
   node: NodeId,
@@ -316,306 +291,4 @@ export function withLastUsedBackupSettings(volume: Volume, { usedSettings: lastU
   return volume.backup !== undefined || lastUsedSettings === undefined
     ? volume
     : { ...volume, backup: lastUsedSettings };
-}
-
-type Update = (state: State) => CommandOutcome<void>;
-
-type FinishedRun = {
-  readonly id: VolumeId;
-  readonly runId: BackupRun["id"];
-  readonly nowMs: number;
-};
-
-export type CompletedBackup = FinishedRun & {
-  readonly usedSettings: NonNullable<VolumeBackup["usedSettings"]>;
-  readonly snapshot: string;
-  readonly bytes: number;
-  /** A summary for the event, like "2 MiB of 10 MiB were new". */
-  readonly description: string;
-  /** Warnings about settings that had no effect, such as a `before` command that did not run. */
-  readonly warnings?: readonly string[];
-  readonly retentionPauses?: readonly RetentionPause[];
-  /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
-  readonly untaggedSnapshotIds?: readonly string[];
-  readonly lastBackupBeforeDataLoss?: SnapshotSize | undefined;
-  readonly keptBackups?: KeptBackups | undefined;
-  readonly origin?: DataOrigin;
-  readonly hasSecondPassword?: true;
-  readonly earlierSnapshots?: readonly string[];
-  readonly seenSnapshots?: readonly string[];
-  readonly files?: number;
-  /** The number of files that have not changed since the previous backup. */
-  readonly unchangedFiles?: number;
-};
-
-/** Records a completed backup, even if another run was requested meanwhile. */
-export function recordBackup(backup: CompletedBackup): Update {
-  const {
-    id,
-    runId,
-    nowMs,
-    usedSettings,
-    description,
-    untaggedSnapshotIds = [],
-    lastBackupBeforeDataLoss,
-    keptBackups,
-  } = backup;
-  return (state) => {
-    const {
-      failurePeriod: _span,
-      untaggedSnapshotIds: _untagged,
-      inheritedSnapshot: _inherited,
-      lastBackupBeforeDataLoss: _beforeShrinking,
-      keptBackups: _kept,
-      newerBackup: _newer,
-      repositoryCheck,
-      isRetentionUnconfirmed,
-      ...rest
-    } = withoutRun(backupRecordOf(state, id), runId, "backup");
-    const { run } = backupRecordOf(state, id);
-    const isForced = run?.id === runId && run.isForced === true;
-    const before =
-      rest.usedSettings?.repository === usedSettings.repository ? rest : withoutRepositoryDamageFailures(rest);
-    const record = {
-      ...before,
-      ...(repositoryCheck && { repositoryCheck: { settingsKey: repositoryCheck.settingsKey, atMs: nowMs } }),
-      ...(lastBackupBeforeDataLoss && {
-        lastBackupBeforeDataLoss: {
-          snapshot: lastBackupBeforeDataLoss.snapshot,
-          bytes: lastBackupBeforeDataLoss.bytes,
-        },
-      }),
-      ...(isRetentionUnconfirmed && !isForced && { isRetentionUnconfirmed }),
-      usedSettings,
-      lastBackup: lastBackupOf(backup, before),
-      ...(keptBackups && { keptBackups }),
-      ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),
-    };
-    const isRepositoryDamaged = Object.values(before.lastFailures ?? {}).some(
-      ({ atMs, message }) => indicatesRepositoryDamage(message) && atMs >= (before.lastVerification?.atMs ?? 0),
-    );
-    const damage = isRepositoryDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [];
-    return saveWithEvent(state, record, "volume.backed_up", (name) =>
-      [`volume ${name} is backed up: ${description}`, ...lastBackupWarnings(name, record), ...damage].join(
-        "; warning: ",
-      ),
-    );
-  };
-}
-
-function lastBackupOf(
-  {
-    nowMs,
-    snapshot,
-    bytes,
-    files,
-    unchangedFiles = Infinity,
-    origin,
-    hasSecondPassword,
-    earlierSnapshots,
-    seenSnapshots,
-    warnings = [],
-    retentionPauses = [],
-  }: CompletedBackup,
-  { lastBackup: previous }: VolumeBackup,
-): NonNullable<VolumeBackup["lastBackup"]> {
-  const isRewritten = unchangedFiles < minUnchangedFilesOf(previous?.files ?? 0);
-  return {
-    atMs: nowMs,
-    snapshot,
-    bytes,
-    ...(files === undefined ? {} : { files }),
-    ...(isRewritten && { isRewritten }),
-    ...(origin && { origin }),
-    ...(earlierSnapshots && { isNotedOnNode: true }),
-    ...(seenSnapshots && { seenSnapshots }),
-    ...(hasSecondPassword && { hasSecondPassword }),
-    ...(warnings.length === 0 ? {} : { warnings }),
-    ...(retentionPauses.length === 0 ? {} : { retentionPauses }),
-  };
-}
-
-/** Returns the record without the failures that a damaged repository caused. */
-function withoutRepositoryDamageFailures({ lastFailures = {}, ...rest }: VolumeBackup): VolumeBackup {
-  const others = Object.entries(lastFailures).filter(([, { message }]) => !indicatesRepositoryDamage(message));
-  return others.length === 0 ? rest : { ...rest, lastFailures: Object.fromEntries(others) };
-}
-
-export type CompletedVerification = FinishedRun & { readonly files: number; readonly bytes: number };
-
-export function recordVerification({ id, runId, nowMs, files, bytes }: CompletedVerification): Update {
-  return (state) => {
-    const before = withoutRun(backupRecordOf(state, id), runId, "verify");
-    const record = { ...before, lastVerification: { atMs: nowMs, files, bytes } };
-    const message = (name: string): string => `the newest backup of volume ${name} can be restored: ${files} files`;
-    return saveWithEvent(state, record, "volume.backup_verified", message);
-  };
-}
-
-/**
- * Records that a restore has finished downloading into a temporary (staging) volume. The volume's services then stop
- * until that data is swapped in. `repository` is set if the backup came from this volume's own folder in that
- * repository.
- */
-export function recordRestoreStaged(
-  {
-    id,
-    runId,
-    snapshot,
-    repository,
-  }: FinishedRun & { readonly snapshot?: string; readonly repository?: string | undefined },
-  input: Pick<RestoreInput, "isConnected" | "worldOf">,
-  context: CommandContext,
-): Update {
-  return (state) => {
-    const before = backupRecordOf(state, id);
-    const volume = state.volume.get(id);
-    const { run } = before;
-    if (run?.id !== runId || run.nodeId === undefined || volume === undefined) return unchanged(undefined);
-    const { worldOf } = input;
-    const abandonOutcome = abandonDataOnOtherNodes(state, volume, run.nodeId, input, context);
-    const importOutcome = importVolume({ ref: id, node: run.nodeId, worldOf })(abandonOutcome.state, context);
-    const staged = copyState(abandonOutcome.state);
-    applyChanges(staged, importOutcome.changes);
-    const transferId = transferOf(staged, id)?.id;
-    const record = {
-      ...withoutRun(backupRecordOf(staged, id), runId, "restore"),
-      ...(repository === undefined || transferId === undefined ? {} : { stagedRestore: { transferId, repository } }),
-    };
-    const finishOutcome = saveWithEvent(state, record, "volume.restoring", (name) => {
-      return `backup ${snapshot ?? run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
-    });
-    return {
-      ...finishOutcome,
-      changes: [...abandonOutcome.changes, ...importOutcome.changes, ...finishOutcome.changes],
-      events: [...abandonOutcome.events, ...finishOutcome.events],
-    };
-  };
-}
-
-/**
- * Records that an import deleted the volume's data and then failed. Data that tasks write from now on is unrelated to
- * the existing backups. The volume therefore stops owning its backup repositories. A backup writes only to a repository
- * that the volume owns, so new backups cannot displace the existing ones.
- */
-export function recordEmptiedVolume(volume: Volume): Update {
-  return (state) => {
-    const changeSet = new ChangeSet();
-    for (const change of releaseBackupRepositories(state, volume.id)) changeSet.addChange(change);
-    // Mark the data as missing in the pin (the record of where the volume's data is). The node's next list of volumes
-    // would show the deletion too, but the user's next command may come earlier.
-    const pin = state.volumePin.get(volume.id);
-    if (pin?.createdOnNodeIds?.length === 1) changeSet.addChange(putPin({ ...pin, isMissing: true }));
-    const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;
-    changeSet.addEvent(volumeEvent(volume, "volume.emptied", message));
-    return changeSet.finish(undefined);
-  };
-}
-
-/** Saves the reason why a run is waiting, so that users can see it. Undefined means that it no longer waits. */
-export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: string | undefined): Update {
-  return (state) => {
-    const record = state.volumeBackup.get(id);
-    if (record?.run?.id !== runId || record.run.message === message) return unchanged(undefined);
-    const changeSet = new ChangeSet();
-    const { message: _earlier, ...rest } = record.run;
-    const run = message === undefined ? rest : { ...rest, message };
-    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, run } });
-    return changeSet.finish(undefined);
-  };
-}
-
-/**
- * Records a failed attempt. `isPermanent` means that a retry would fail in the same way. `failurePeriod` is the period in
- * which backups have failed, and is used to find their incomplete snapshots.
- */
-export function recordRunFailure(
-  { id, runId, nowMs }: FinishedRun,
-  message: string,
-  isPermanent: boolean,
-  errorKind?: ErrorKind,
-): Update {
-  return (state) => {
-    const stored = backupRecordOf(state, id);
-    const { run } = stored;
-    if (run?.id !== runId) return unchanged(undefined);
-    const volume = state.volume.get(id);
-    const earlierFailurePeriod = failurePeriodOf(stored, volume?.createdAtMs ?? run.requestedAtMs);
-    // A backup writes only to a repository that this volume owns. Snapshots in any other repository must not be
-    // attributed to this failure.
-    const madeNoSnapshot = run.kind === "backup" && !ownsRepository(stored, repositoryOf(volume ?? {}, stored) ?? "");
-    const failurePeriod = madeNoSnapshot
-      ? earlierFailurePeriod
-      : { fromMs: earlierFailurePeriod?.fromMs ?? run.requestedAtMs, untilMs: nowMs };
-    const before = run.kind === "backup" && failurePeriod !== undefined ? { ...stored, failurePeriod } : stored;
-    const failures = (run.failures ?? 0) + 1;
-    if (!isPermanent && failures < MAX_FAILURES) {
-      const changeSet = new ChangeSet();
-      changeSet.addChange({
-        op: "put",
-        kind: "volumeBackup",
-        record: { ...before, run: { ...run, failures, message } },
-      });
-      return changeSet.finish(undefined);
-    }
-    const rest = withoutRun(before, runId, run.kind);
-    // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did
-    // not make, because that is detected only after the snapshot has been restored.
-    const mayHaveDeletedData =
-      run.mayDeletePrevious === true &&
-      errorKind !== "data_changed" &&
-      (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
-    const finalMessage = mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
-    const text = {
-      message: finalMessage,
-      ...(errorKind === "earlier_backups" && { hasEarlierBackups: true as const }),
-    };
-    const isRefused = errorKind === "backup_refused" || errorKind === "earlier_backups";
-    const cause = mayHaveDeletedData ? "data_deleted" : isRefused && "refused";
-    const record = {
-      ...rest,
-      ...(mayHaveDeletedData ? { ownedRepositories: [] } : {}),
-      lastFailures: {
-        ...rest.lastFailures,
-        [run.kind]: { atMs: nowMs, ...text, ...(cause && { cause }), ...(madeNoSnapshot && { madeNoSnapshot }) },
-      },
-    };
-    const operation = run.kind === "verify" ? "trial restore" : run.kind;
-    return saveWithEvent(
-      state,
-      record,
-      `volume.${run.kind}_failed`,
-      (name) => `${operation} of volume ${name}: ${describeBackupFailure(state, volume, text)}`,
-    );
-  };
-}
-
-/** Returns the record without the finished run, and without the stored failure for this `kind` of run. */
-function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
-  const { run, lastFailures: failuresByKind = {}, ...rest } = record;
-  const { [kind]: _cleared, ...otherFailures } = failuresByKind;
-  return {
-    ...rest,
-    ...(run === undefined || run.id === runId ? {} : { run }),
-    ...(Object.keys(otherFailures).length === 0 ? {} : { lastFailures: otherFailures }),
-  };
-}
-
-/** Saves the record and adds an event. Does nothing if the volume was removed meanwhile. */
-function saveWithEvent(
-  state: State,
-  record: VolumeBackup,
-  type: string,
-  messageOf: (name: string) => string,
-): CommandOutcome<void> {
-  const volume = state.volume.get(record.id);
-  if (volume === undefined) return unchanged(undefined);
-  const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "volumeBackup", record });
-  changeSet.addEvent(volumeEvent(volume, type, messageOf(volume.name)));
-  return changeSet.finish(undefined);
-}
-
-export function volumeEvent({ id, name }: Volume, type: string, message: string): EventDraft {
-  return { type, subject: { kind: "volume", id, name }, message };
 }

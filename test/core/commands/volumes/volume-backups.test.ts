@@ -6,20 +6,18 @@ import { claimRepository } from "../../../../src/core/commands/volumes/backup-ow
 import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { nextDueMs, backupReadiness, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
-import {
-  recordRestoreStaged,
-  recordBackup,
-  backUpVolume,
-  restoreVolume,
-  recordRunFailure,
-  verifyBackup,
-} from "../../../../src/core/commands/volumes/volume-backups.ts";
+import { backUpVolume, restoreVolume, verifyBackup } from "../../../../src/core/commands/volumes/volume-backups.ts";
 import type { NodeId } from "../../../../src/core/model/ids.ts";
 import type { BackupSpec } from "../../../../src/core/model/service-spec.ts";
 import type { VolumeBackup } from "../../../../src/core/model/volume-backup.ts";
 import type { State, World } from "../../../../src/core/model/world.ts";
 import { commandContext } from "../../../fakes/command-context.ts";
 import { Shop } from "../shop-with-data.ts";
+import {
+  recordRestoreStaged,
+  recordBackup,
+  recordRunFailure,
+} from "../../../../src/core/commands/volumes/backup-results.ts";
 
 const HOUR_MS = 3_600_000;
 const HOURLY = { cron: "0 * * * *", timezone: "UTC" };
