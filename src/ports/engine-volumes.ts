@@ -33,3 +33,8 @@ export interface EngineVolumes {
   /** Lists the containers that mount a volume, running or not. */
   containersUsing(name: string): Promise<readonly MountingContainer[]>;
 }
+
+/** Whether Docker keeps the volume's data in its own folder. */
+export function isInDockerFolder({ driver, options }: EngineVolume): boolean {
+  return driver === "local" && options["device"] === undefined;
+}

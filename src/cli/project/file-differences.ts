@@ -12,16 +12,19 @@ import { type ProjectFlags, toComposeFlags } from "./project.ts";
 import { REDACTED_ID_PREFIX } from "../../contract/constants.ts";
 
 /**
- * Returns the names of the given volumes that the Compose file does not declare, or declares as external. An undeclared
- * volume may belong to another project that uses the same stack name. Returns an empty list if there is no Compose
- * file. Throws `invalid_input` if the file has errors.
+ * Compares a stack's volumes and services with the Compose file, if there is one. Two projects with the same folder name
+ * get the same stack name. `undeclaredVolumeNames` are those that the file lacks, or declares as external.
+ * `mayBeOtherProject` means that the stack has services, and the file has none of them. Throws `invalid_input` if the
+ * file has errors.
  */
-export async function findUndeclaredVolumes(
+export async function compareBeforeDeletion(
   context: CliContext,
   flags: ProjectFlags,
   volumes: readonly VolumeView[],
-): Promise<readonly string[]> {
-  if (volumes.length === 0 || !(await hasComposeFile(context, flags))) return [];
+  services: readonly ServiceView[],
+): Promise<{ readonly undeclaredVolumeNames: readonly string[]; readonly mayBeOtherProject: boolean }> {
+  if (volumes.length === 0 || !(await hasComposeFile(context, flags)))
+    return { undeclaredVolumeNames: [], mayBeOtherProject: false };
   const stack = await loadAllProfiles(context, flags);
   if (stack === undefined)
     throw new DavitError("invalid_input", "cannot tell which volumes to delete: the Compose file has errors", {
@@ -35,7 +38,11 @@ export async function findUndeclaredVolumes(
         : declared.folder?.path === folder,
     );
   };
-  return volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name);
+  const declaredServices = new Set(stack.services.map(({ name }) => name));
+  return {
+    undeclaredVolumeNames: volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name),
+    mayBeOtherProject: services.length > 0 && !services.some(({ name }) => declaredServices.has(name)),
+  };
 }
 
 /**
@@ -44,17 +51,6 @@ export async function findUndeclaredVolumes(
  */
 function hasDerivedName({ folder }: VolumeSpec): boolean {
   return folder !== undefined && folder.isDevice !== true;
-}
-
-/** Whether the stack has services, and the Compose file has none of them. Two projects may have the same folder name. */
-export async function mayBeOtherProject(
-  context: CliContext,
-  flags: ProjectFlags,
-  services: readonly ServiceView[],
-): Promise<boolean> {
-  if (services.length === 0 || !(await hasComposeFile(context, flags))) return false;
-  const declared = new Set((await loadAllProfiles(context, flags))?.services.map(({ name }) => name));
-  return !services.some(({ name }) => declared.has(name));
 }
 
 /** Returns the names of the services whose mounted files differ from those on this machine. */

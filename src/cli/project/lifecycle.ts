@@ -10,7 +10,7 @@ import { isDetached } from "../poll.ts";
 import { hasAttemptFailed } from "../render/tasks.ts";
 import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
 import { withAcceptedVersion, withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { findServicesWithChangedConfigs, findUndeclaredVolumes, mayBeOtherProject } from "./file-differences.ts";
+import { compareBeforeDeletion, findServicesWithChangedConfigs } from "./file-differences.ts";
 import {
   findServices,
   OPTIONAL_SERVICES_ARGUMENT,
@@ -200,12 +200,17 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
           (volume) => volume.stack === stack && !volume.external && volume.isDeclaredExternal !== true,
         )
       : [];
-    const undeclaredVolumeNames = await findUndeclaredVolumes(this, flags, stackVolumes);
-    const volumes = stackVolumes.filter(({ name }) => !undeclaredVolumeNames.includes(name));
     // After an earlier `down`, only the volumes are left.
     const services =
       stackVolumes.length > 0 ? await client("GET /v1/services", { stack }) : await findServices(this, flags, []);
-    if (volumes.length > 0 && (await mayBeOtherProject(this, flags, services)))
+    const { undeclaredVolumeNames, mayBeOtherProject } = await compareBeforeDeletion(
+      this,
+      flags,
+      stackVolumes,
+      services,
+    );
+    const volumes = stackVolumes.filter(({ name }) => !undeclaredVolumeNames.includes(name));
+    if (volumes.length > 0 && mayBeOtherProject)
       throw new DavitError(
         "conflict",
         `cannot delete the volumes of ${stack}: the stack has no service in common with this file, so it may belong to another project`,

@@ -17,7 +17,7 @@ import {
   WAIT_FLAGS,
   waitUnlessDetached,
 } from "../wait.ts";
-import { warnIfJoiningBackups, warnIfLeavingHostFolders } from "./node-change-warnings.ts";
+import { warnIfTargetHasBackups, warnIfLeavingHostFolders } from "./node-change-warnings.ts";
 
 const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
 const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
@@ -216,7 +216,7 @@ export const volumeMove = buildCommand<
     const volume = await client("POST /v1/volumes/{ref}/move", { ref, body });
     if (volume.transfer === undefined) return printResult(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
     await warnIfLeavingHostFolders(this, volume, volume.transfer.to);
-    warnIfJoiningBackups(this, volume, volume.transfer.to);
+    warnIfTargetHasBackups(this, volume, volume.transfer.to);
     await printOldCopies(this, volumesBefore, volume.transfer.to);
     await waitForTransfer(this, volume, waitFlags);
   },

@@ -47,7 +47,7 @@ export async function warnOfUnmetConstraints(
   for (const warning of restoreTargetWarnings(placements.flat(), node)) printInfo(context, `warning: ${warning}`);
 }
 
-export function warnIfJoiningBackups(context: CliContext, { name, backup }: VolumeView, target: string): void {
+export function warnIfTargetHasBackups(context: CliContext, { name, backup }: VolumeView, target: string): void {
   if (backup?.repository?.startsWith(`${target}:`) === true)
     printInfo(
       context,

@@ -109,8 +109,8 @@ function checkVolume(state: State, service: ServiceSpec, volume: VolumeSpec): vo
     );
   const existing = findVolume(state, name);
   // Swarm lets stacks share a volume by its name. But a confined token may have taken the name before the stack came.
-  const isTokens = existing?.external === false && confinedPatternsOf(state, existing.stack).length > 0;
-  if (isTokens && stack !== undefined && isOwnedByOtherStack(existing, volume))
+  const belongsToConfinedStack = existing?.external === false && confinedPatternsOf(state, existing.stack).length > 0;
+  if (belongsToConfinedStack && stack !== undefined && isOwnedByOtherStack(existing, volume))
     throw nameTakenError("volume", name, existing.stack);
   const isDefault = driver === "local" && Object.keys(driverOpts).length === 0;
   if (existing === undefined || isDefault) return;

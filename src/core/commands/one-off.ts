@@ -19,10 +19,7 @@ import { prepareOneOff } from "./stacks/deploy-stack.ts";
 import { currentVersion, versionRecord } from "./versions.ts";
 import { programOf } from "../model/program-name.ts";
 import { isProgram } from "../model/program.ts";
-
-/** A service name has at most 63 characters. This length leaves room for the suffix "-run-<end of the ID>". */
-const MAX_BASE_NAME_CHARS = 52;
-const ID_SUFFIX_CHARS = 6;
+import { oneOffName } from "../model/one-off-name.ts";
 
 export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user" | "workingDir" | "env"> & {
   readonly tty: boolean;
@@ -90,7 +87,7 @@ function copyService(
         },
       );
     const id = context.newId<"service">();
-    const name = `${sourceSpec.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;
+    const name = oneOffName(sourceSpec.name, id);
     const spec = oneOffSpec(name, sourceSpec, options, constraintsExcludingOldAgents(state, sourceSpec.name));
     checkService(`run ${sourceSpec.name}`, spec, context);
     const record = {

@@ -1,6 +1,7 @@
 // A name such as `shop_a_data` fits the stacks `shop` and `shop_a`, and may have changed hands since the coordinator's
 // backup. After a restore, a confined stack's service can then use an object that is recorded as somebody else's. davit
-// cannot tell who is right. So the service keeps running, and nobody can put anything into the object. Pure.
+// cannot tell who is right. So the service keeps running, and the object gets no new owner, user, import, restore or
+// secret value. Services that already refer to it can still start. Pure.
 
 import { throwIfInvalid, type ValidationError } from "../commands/checks/validation-error.ts";
 import type { Command } from "../commands/command.ts";

@@ -142,7 +142,9 @@ export function stackViolations(state: State, scope: StackScope, before = state)
       // The temporary service of `davit run` has a name that the user has never seen.
       const source = state.service.get(state.service.get(version.serviceId)?.oneOffSourceId ?? "");
       const violations = versionViolations(scope, version).map((one) => ({ ...one, where: source?.name ?? one.where }));
-      return source === undefined || !before.service.has(version.serviceId) ? violations : violations.map(asOfRun);
+      return source === undefined || !before.service.has(version.serviceId)
+        ? violations
+        : violations.map(blameOneOffContainer);
     }),
     ...volumes.flatMap((volume) => volumeViolations(scope, volume)),
     ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) =>
@@ -152,7 +154,7 @@ export function stackViolations(state: State, scope: StackScope, before = state)
 }
 
 /** A container of `davit run` may come from another file than the deployed service, and ends by itself. */
-function asOfRun(violation: Violation): Violation {
+function blameOneOffContainer(violation: Violation): Violation {
   const what = `has a container of davit run that ${violation.what}`;
   return { ...violation, what, remedy: "wait until that container has ended", isOnlyRemedy: true };
 }

@@ -16,6 +16,7 @@ import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { type Reserved, reservedForOthers } from "./reserved-after-restore.ts";
+import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
 type OwnedKind = NamedKind | "config";
@@ -52,7 +53,7 @@ export class StackScope {
     const owners = this.#ownersOf(kind);
     if (owners.has(name)) return owners.get(name) === this.stack;
     // The temporary service of `davit run` is named after the service that it copies.
-    if (kind === "service" && owners.get(name.replace(/-run-[0-9a-z]{6}$/, "")) === this.stack) return true;
+    if (kind === "service" && owners.get(withoutOneOffSuffix(name)) === this.stack) return true;
     if (kind !== "config" && this.#reserved.names[kind].includes(name)) return false;
     if (this.wasOthers(kind, name)) return false;
     return hasPrefix && !this.#longerStacks.some((pattern) => fitsStack(name, pattern));

@@ -15,6 +15,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { jsonBytes } from "../protocol/sizes.ts";
 import { countNetworkRules, type RuleSource } from "./network-rules.ts";
 import { mainServiceOf } from "./sidecars.ts";
+import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 
 /** The kinds of records that count. */
 export const MEASURED_KINDS = [
@@ -115,7 +116,7 @@ export function networkRulesOf(
     if (oneOffSourceId === undefined || !isSelected(stack)) return [];
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
     const source = oneOffSourceId === id ? undefined : state.service.get(oneOffSourceId);
-    return spec === undefined ? [] : [{ spec, tasks: 1, copyOf: source?.name ?? name.replace(/-run-\w+$/, "") }];
+    return spec === undefined ? [] : [{ spec, tasks: 1, copyOf: source?.name ?? withoutOneOffSuffix(name) }];
   });
   const networks = [...state.network.values()].filter(({ stack }) => isSelected(stack));
   return countNetworkRules([...services, ...copies.slice(1)], networks.length);

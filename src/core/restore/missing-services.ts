@@ -25,9 +25,7 @@ import {
   serviceRoutesOf,
   tasksOfUnknownVersions,
 } from "./reports.ts";
-
-/** The end of the name of a temporary job of `davit run`. */
-const ONE_OFF_SUFFIX = /-run-\w+$/;
+import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 
 type ComparisonInput = {
   readonly backup: State;
@@ -84,7 +82,7 @@ function absentServices(input: ComparisonInput): readonly MissingService[] {
   return candidates
     .filter(({ serviceId }) => !listedIds.has(serviceId))
     .filter(({ serviceId }) => !state.service.has(serviceId) && versionsOf(state, serviceId).length === 0)
-    .filter(({ name }) => !ONE_OFF_SUFFIX.test(name))
+    .filter(({ name }) => withoutOneOffSuffix(name) === name)
     .map(({ serviceId, name, stack }) => {
       const task = newerTasks.find((candidate) => candidate.serviceId === serviceId);
       const section = serviceRoutesOf(routes, serviceId);

@@ -19,6 +19,7 @@ import {
 } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
+import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 
@@ -159,9 +160,7 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
     // original is not deployed, `oneOffSourceId` is the copy's own ID. The copy's name then identifies the original.
     const oneOffIds = oneOffs
       .filter((oneOff) =>
-        oneOff.oneOffSourceId === oneOff.id
-          ? oneOff.name.replace(/-run-\w+$/, "") === from
-          : oneOff.oneOffSourceId === id,
+        oneOff.oneOffSourceId === oneOff.id ? withoutOneOffSuffix(oneOff.name) === from : oneOff.oneOffSourceId === id,
       )
       .map((oneOff) => oneOff.id);
     return [...(id === undefined ? [] : [id]), ...oneOffIds].map((callerId) => ({ from: callerId, ports }));

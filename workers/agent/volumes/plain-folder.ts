@@ -4,14 +4,14 @@
 import { lstat, readFile } from "node:fs/promises";
 import { findMountInVolume, MOUNT_TABLE_PATH } from "../../../src/core/facts/volume-mounts.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
-import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
+import { type EngineVolume, isInDockerFolder } from "../../../src/ports/engine-volumes.ts";
 import { ignoreMissingFile } from "./backup/walk.ts";
 
 /** Rejects with `conflict` if the volume's folder is a link, has a mount point, or belongs to a driver. */
 export async function checkIsPlainFolder(volume: EngineVolume | undefined): Promise<void> {
   if (volume === undefined) return;
   const prefix = `cannot replace the data of ${volume.name}`;
-  if (volume.driver !== "local" || volume.options["device"] !== undefined)
+  if (!isInDockerFolder(volume))
     throw new DavitError("conflict", `${prefix}: it uses a non-local driver or the 'device' option on this node`);
   const mount = findMountInVolume(await readFile(MOUNT_TABLE_PATH, "utf8"), volume.name);
   if (mount !== undefined)

@@ -48,7 +48,7 @@ import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import {
   deployVolume,
   mayHaveOtherStacksData,
-  needsRecord,
+  mustStayListed,
   describeKeptVolumes,
   describeVolumesOfOtherPreviews,
   removeStackVolume,
@@ -289,7 +289,7 @@ export function removeStack(input: {
     const candidates = volumes
       .filter(({ name, isDeclaredExternal }) => isDeclaredExternal !== true && !input.keptVolumes?.includes(name))
       .filter(({ name }) => !earlierData.includes(name))
-      .filter((volume) => !volume.external || !needsRecord(deploy, volume))
+      .filter((volume) => !volume.external || !mustStayListed(deploy, volume))
       .filter((volume) =>
         input.volumes === "unshared" ? !volume.external && !mayHaveOtherStacksData(deploy, volume) : input.volumes,
       );

@@ -145,7 +145,7 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
 }
 
 /** Whether an external volume must stay listed: another stack mounts it, or its replaced data could not come back. */
-export function needsRecord(deploy: DeployContext, volume: Volume): boolean {
+export function mustStayListed(deploy: DeployContext, volume: Volume): boolean {
   return (
     findMountingServiceOutsideStack(deploy, volume) !== undefined ||
     deploy.state.volume.values().some(({ originalName }) => originalName === volume.name)

@@ -16,7 +16,7 @@ import {
   type StoredVolume,
 } from "../../../../src/core/protocol/volume-store-calls.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
-import type { EngineVolume, EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
+import { type EngineVolume, type EngineVolumes, isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
 import { activeContainersOf, checkRemovable } from "../check-containers.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
@@ -341,9 +341,4 @@ export class VolumeStore {
     this.#queues.set(name, queue);
     return queue.run(call);
   }
-}
-
-/** Whether Docker keeps the volume's data in its own folder. */
-function isInDockerFolder({ driver, options }: EngineVolume): boolean {
-  return driver === "local" && options["device"] === undefined;
 }

@@ -7,6 +7,7 @@ import { isEmptyFolder } from "../../state/disk.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { availableSpace } from "../space.ts";
+import { isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
 
 export const FREE_SPACE_HINT =
   "free some space on that node, or use another one. davit volume prune deletes old copies";
@@ -16,7 +17,7 @@ export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string)
   const volume = await volumes.inspect(name);
   if (volume === undefined)
     throw new DavitError("conflict", `volume ${name} does not exist on this node`, { hint: "see davit volume ls" });
-  if (volume.driver === "local" && volume.options["device"] === undefined) return volume.path;
+  if (isInDockerFolder(volume)) return volume.path;
   throw new DavitError(
     "conflict",
     `volume ${name} uses a non-local driver or the 'device' option on this node, so davit cannot copy it`,
