@@ -17,7 +17,3 @@ test("after two restores, no task starts on the leftovers of a volume that its s
 test("a volume that is being moved does not get a second move together with another volume of its service", () => {
   expect(violationsOf(1_229_500_352, 1_229_500_352, "volumes")).toEqual([]);
 });
-
-test("no task starts on an older copy if the newer one is deleted while a restored coordinator waits for a node", () => {
-  expect(violationsOf(1_229_601_360, 1_229_601_360, "volumes")).toEqual([]);
-});

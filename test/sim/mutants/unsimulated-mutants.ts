@@ -177,7 +177,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   {
     name: "a prune by name waits for an unmanaged container, and deletes its later writes",
     in: "deleteVolume",
-    find: '? "conflict" : "in_use"',
+    find: '? "in_use" : "conflict"',
     replace: '? "in_use" : "in_use"',
     test: {
       file: "test/coordinator/volumes/volume-deletion-controller.test.ts",
@@ -187,7 +187,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   {
     name: "a waiting prune deletes what an unmanaged container writes to an old copy",
     in: "continuedOldCopies",
-    find: "!mounted.includes(name) &&",
+    find: "!unmanaged.some((container) => hasMounted(container, name)) &&",
     replace: "",
     test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "own container mounts does not count as continued" },
   },
@@ -246,5 +246,33 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "formerNames.length === 0",
     replace: "true",
     test: { file: FORMER_VOLUMES, title: "the deployment that ends the hold" },
+  },
+  {
+    name: "a prune empties a disk that is mounted inside the old copy",
+    in: "deleteVolume",
+    find: "await checkHasNoMount(shell, volume);",
+    replace: "",
+    test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "nobody but Docker has mounted" },
+  },
+  {
+    name: "a prune deletes a folder that a container mounts by its path",
+    in: "hasMounted",
+    find: "|| isPathInVolume(mount, volume)",
+    replace: "",
+    test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "mounts its folder by its path" },
+  },
+  {
+    name: "the previous data is deleted for an archive that tar cannot unpack",
+    in: "createPathCheck",
+    find: "problem !== undefined",
+    replace: "false",
+    test: { file: "test/core/protocol/tar-validation.test.ts", title: "agrees with tar" },
+  },
+  {
+    name: "a restored coordinator forgets newer data that is deleted before the last node answers",
+    in: "recordEarlyAnswers",
+    find: "withEarlyCopies(pin, copies)",
+    replace: "pin",
+    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "if the newer data is deleted" },
   },
 ];

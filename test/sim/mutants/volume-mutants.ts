@@ -21,7 +21,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a restored coordinator uses the data that a move left behind, and renews the second copy from it",
     in: "rebuildPin",
-    find: "const newest = findNewestCopy(pin, copies, mountingNodeIds);",
+    find: "const newest = findNewestCopy(pin, copies, mountingNodeIds, (id) => nodeName(state, id));",
     replace: "const newest = checkCopiesAgainstPin({ ...pin, lineage: undefined }, copies);",
     actions: ["move", "stop", "restore coordinator"],
   },
