@@ -42,17 +42,20 @@ beforeAll(async () => {
     },
   });
   // Only n1 can begin the WireGuard handshake, and its first attempt may come before n2 is ready.
-  await waitUntil("n1 reaches the task", 60_000, async () => (await get(lab.ip("n1"), 8080)).endsWith("200"));
+  // The hosts' IPv6 addresses are new, so their ports may need 30 s to answer there.
+  for (const address of [lab.ip("n1"), overIpv6("n1"), overIpv6("n2")])
+    await waitUntil(`${address} reaches the task`, 60_000, async () => (await get(address, 8080)).endsWith("200"));
 });
 afterAll(async () => {
   await cluster.down();
 });
 
-/** Returns the response with its status at the end. The status is 000 if there is no response. */
+/** Returns the response with its status at the end. Without a response, returns curl's error and 000. */
 async function get(address: string, port: number, host = "any.test"): Promise<string> {
   const url = `http://${address}:${port}/cgi-bin/env`;
-  const options = ["-sg", "--noproxy", "*", "-m", "20", "-w", "%{http_code}", "-H", `Host: ${host}`];
-  return (await runCommand(["curl", ...options, url])).stdout;
+  const options = ["-sSg", "--noproxy", "*", "-m", "20", "-w", "%{http_code}", "-H", `Host: ${host}`];
+  const { stdout, stderr } = await runCommand(["curl", ...options, url]);
+  return stderr + stdout;
 }
 
 const overIpv6 = (node: string): string => `[${lab.ipv6(node)}]`;
@@ -66,7 +69,10 @@ async function ipv6Ports(node: string): Promise<readonly string[]> {
 
 test("a published port answers over IPv6 on every node, and the task sees the same reserved address for the client", async () => {
   const clients = [];
-  for (const node of ["n1", "n2"]) clients.push(/REMOTE_ADDR=\D*([\d.]+)/.exec(await get(overIpv6(node), 8080))?.[1]);
+  for (const node of ["n1", "n2"]) {
+    const response = await get(overIpv6(node), 8080);
+    clients.push(/REMOTE_ADDR=\D*([\d.]+)/.exec(response)?.[1] ?? response);
+  }
   expect(clients).toEqual([expect.stringMatching(/^240\./), clients[0]]);
 });
 
