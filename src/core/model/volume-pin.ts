@@ -82,8 +82,8 @@ export type VolumePin = {
   /** The `outsidePaths` that the node with the current data has last reported. */
   readonly outsidePaths?: readonly string[];
   /**
-   * The data that other nodes had in use when they answered a restored coordinator, while it still waited for further
-   * nodes. If such data is gone by the last answer, nothing else may show that the pinned data is superseded.
+   * Data of unknown generations that nodes reported to a restored coordinator, while it still waited for other nodes.
+   * If such data is gone by the last answer, this may be the only sign that the remaining copies are superseded.
    */
   readonly earlyCopies?: readonly { readonly nodeId: NodeId; readonly lineage: Lineage }[];
   /** Set while davit cannot tell which copy is the newest. */

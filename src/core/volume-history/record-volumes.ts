@@ -18,6 +18,7 @@ import { copiesOf, isMissingOnNode } from "./inventory.ts";
 import type { PinReconcileContext } from "./reconcile-pin.ts";
 import { findReusedVolumes } from "./reused-volumes.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
+import { includesGeneration } from "../model/data-history.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
@@ -96,9 +97,10 @@ export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly
 }
 
 function withEarlyCopies(pin: VolumePin, copies: NonNullable<VolumePin["earlyCopies"]>): VolumePin {
-  const { nodeIds, earlyCopies = [] } = pin;
-  const knownNodeIds = new Set([...nodeIds, ...earlyCopies.map(({ nodeId }) => nodeId)]);
-  const added = copies.filter(({ nodeId }) => !knownNodeIds.has(nodeId));
+  const { earlyCopies = [] } = pin;
+  const added = copies.filter(
+    (copy) => ![pin, ...earlyCopies].some(({ lineage }) => includesGeneration(lineage, copy.lineage.generation)),
+  );
   return added.length === 0 ? pin : { ...pin, earlyCopies: [...earlyCopies, ...added] };
 }
 

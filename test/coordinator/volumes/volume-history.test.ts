@@ -1167,21 +1167,29 @@ test("a volume is reported as missing if its data is deleted while a restored co
   expect(cluster.view()).toMatchObject({ nodes: ["n1"], isMissing: true });
 });
 
-test("superseded data is not used if the newer data is deleted while a restored coordinator waits for a node", async () => {
-  const cluster = await started(COPY);
-  const backup = cluster.backUp();
-  cluster.setReady("n1", false);
-  await promote(cluster);
-  await cluster.write("on n2");
-  await cluster.restore(backup);
-  cluster.disk("n2").entries.delete("data");
-  await cluster.wait(3 * RENEWAL_TURN_MS);
-  cluster.setReady("n1", true);
-  await cluster.wait();
-  await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n2");
-  await cluster.use("data", "n1");
-  expect(await cluster.write("b")).toEqual(["a", "b"]);
-});
+test.each([
+  ["n1", "n2"],
+  ["n2", "n1"],
+] as const)(
+  "superseded data on %s is not used if the newer data is deleted while a restored coordinator waits for that node",
+  async (older, newer) => {
+    const cluster = await started(COPY);
+    const backup = cluster.backUp();
+    if (older === "n2") await cluster.move("n2");
+    await cluster.wait(4 * RENEWAL_TURN_MS);
+    cluster.setReady(older, false);
+    await promote(cluster);
+    await cluster.write("newer");
+    await cluster.restore(backup);
+    cluster.disk(newer).entries.delete("data");
+    await cluster.wait(3 * RENEWAL_TURN_MS);
+    cluster.setReady(older, true);
+    await cluster.wait();
+    await expect(cluster.write("lost")).rejects.toThrow(`newer data may be on ${newer}`);
+    await cluster.use("data", older);
+    expect(await cluster.write("b")).toEqual(["a", "b"]);
+  },
+);
 
 test("data that `volume forget --node` has chosen counts as gone if it is deleted before a task has used it", async () => {
   const cluster = await started();
