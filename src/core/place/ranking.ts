@@ -47,6 +47,7 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
   const hasPreferences = [...affinityRules.affinity, ...affinityRules.antiAffinity].some(({ required }) => !required);
   const servicesNeedingNodes = constrainedServices(context);
   return [
+    ...keptDataScores(context),
     failureScore,
     ...conditionScores(cluster),
     ...(servicesNeedingNodes.length > 0
@@ -68,6 +69,19 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
     ...spreadScores(context),
     ...STRATEGIES[placement.strategy ?? "spread"](context),
   ];
+}
+
+/** A new volume would start empty anywhere but on the node where a removed volume of its name has left its newest data. */
+function keptDataScores({ world, pins }: SchedulingContext): readonly Score[] {
+  const [cluster] = world.state.cluster.values();
+  return pins.flatMap(({ volume, nodeIds }) => {
+    const kept = cluster?.removedVolumesWithData?.find(({ name }) => name === volume.name);
+    if (kept === undefined || nodeIds.length > 0) return [];
+    return {
+      name: `lacks the kept data of ${volume.name}`,
+      scoreOf: ({ node }) => Number(node.id !== kept.nodeIds[0]),
+    };
+  });
 }
 
 /**

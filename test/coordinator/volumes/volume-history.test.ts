@@ -1110,14 +1110,28 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   });
 });
 
+test("a service starts on the node with its kept data, even if it gets its first task much later", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.write("b");
+  await cluster.run(removeService({ ref: "shop_db" }));
+  await cluster.run(removeVolume("data"));
+  await cluster.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 0, volume: "data" })])));
+  await cluster.wait(3 * RENEWAL_TURN_MS);
+  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+  expect(clusterOf(cluster.shop.world.state).removedVolumesWithData).toBeUndefined();
+});
+
 test("a volume that is deployed again after `volume rm --keep-data` does not start with an outdated copy of its data", async () => {
   const cluster = await started();
   await cluster.move("n2");
   await cluster.write("b");
   await cluster.run(removeService({ ref: "shop_db" }));
   await cluster.run(removeVolume("data"));
+  cluster.shop.world.availability(asId("n2"), "pause");
   cluster.shop.deploy();
   await expect(cluster.write("lost")).rejects.toThrow("is an old copy");
+  cluster.shop.world.availability(asId("n2"), "active");
   // The model's agent starts every task, which records the volume as created. A real one has refused it.
   const id = asId<"volume">(cluster.view().id);
   cluster.shop.world.state.volumePin.set(id, { id, nodeIds: [asId("n1")] });

@@ -275,4 +275,11 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     replace: "pin",
     test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "if the newer data is deleted" },
   },
+  {
+    name: "a service starts on any node although one has its kept data",
+    in: "scoresOf",
+    find: "...keptDataScores(context),",
+    replace: "",
+    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "starts on the node with its kept data" },
+  },
 ];

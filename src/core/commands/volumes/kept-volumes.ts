@@ -1,15 +1,16 @@
 // Remembers the volumes that were removed while their data stayed on the nodes. Such data is called "kept data". A
-// later volume with the same name gets that data only if its task is placed on the same node. On any other node the
-// volume starts empty. So davit warns when the user deploys or scales the service. Pure.
+// later volume with the same name gets that data only on the same node, so placement prefers that node. On any other
+// node the volume starts empty. So davit also warns when the user deploys or scales the service. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
-import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
+import { type ServiceSpec, type VolumeSpec, isNodeLocalVolume } from "../../model/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volume-history/inventory.ts";
 import { nodeName, volumeExists } from "./volume-deletions.ts";
+import { hasRecordedData } from "../../facts/blocked-volumes.ts";
 
 /** `state` must be the state from before the volumes were removed. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
@@ -33,14 +34,15 @@ export function hasDriverSettings({ driver, driverOpts }: Pick<VolumeSpec, "driv
   return driver !== "local" || Object.keys(driverOpts).length > 0;
 }
 
-/** Returns the removed volumes whose name has not been reused, and whose data may still exist. */
+/** Returns the removed volumes whose data may still exist, until a new volume of that name has got its node. */
 export function remainingRemovedVolumesWithData(
   state: State,
   inventories: Inventories,
 ): readonly RemovedVolumeWithData[] {
+  const needsNode = (volume: Volume): boolean => isNodeLocalVolume(volume) && !hasRecordedData(state, volume.id);
   return (clusterOf(state).removedVolumesWithData ?? []).filter(
     ({ name, nodeIds }) =>
-      ![...state.volume.values()].some((volume) => volume.name === name) &&
+      ![...state.volume.values()].some((volume) => volume.name === name && !needsNode(volume)) &&
       nodeIds.some((id) => state.node.has(id) && !isMissingOnNode(inventories, id, name)),
   );
 }
@@ -61,7 +63,7 @@ export function keptDataWarning(state: State, name: string): string | undefined 
   const nodes = nodeIds.map((id) => nodeName(state, id));
   const [node] = nodes;
   if (node === undefined || volumeExists(state, name)) return undefined;
-  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. On another node the volume starts empty. To use that data, run davit volume use ${name} --node ${node} once the service has started`;
+  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. The service gets that data if it can run on ${node}. On another node the volume starts empty; davit volume use ${name} --node ${node} then takes the service to the data`;
 }
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */
