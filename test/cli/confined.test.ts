@@ -137,7 +137,7 @@ test("one service can be deployed alone if the backup of its volume has a secret
 
 test("a confined token creates a secret of its own stack with --stack, and of no other stack", async () => {
   const { ci } = await (await setUp()).confinedTo("shop");
-  expect((await ci("secret create shop_token key.txt")).stderr).toContain("add --stack shop");
+  expect((await ci("secret create shop_token key.txt")).stderr).toContain("with --stack shop");
   expect(await ci("secret create --stack shop shop_token key.txt")).toMatchObject({ code: 0 });
   expect((await ci("secret ls")).stdout).toMatch(/shop_token +shop/);
   expect((await ci("secret create --stack shop shop_token key.txt")).stderr).toMatch(

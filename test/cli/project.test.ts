@@ -299,6 +299,12 @@ describe("habits from Docker Compose", () => {
     expect((await davit("deploy")).stderr).toContain("shop_web is published on every node: 127.0.0.1:8090→80");
   });
 
+  test("`deploy` does not claim that a port with a host's address is published on every node", async () => {
+    const { davit } = await project(WEB.replace("127.0.0.1", "192.0.2.1"));
+    await davit("stop");
+    expect((await davit("deploy")).stderr).toContain("on a node only if it has that address: 192.0.2.1:8090→80\n");
+  });
+
   test("in a cluster with edge nodes, `deploy` does not claim that a port is published on all of them", async () => {
     const { davit, backend } = await project(WEB);
     backend.model.edgeNode("pi1", "shop");

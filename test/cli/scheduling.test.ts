@@ -141,6 +141,14 @@ describe("scheduling", () => {
     expect(backend.model.state.node.size).toBe(0);
   });
 
+  test("`node rm` of a lost node names the services that wait for it, and does not advise moving their data", async () => {
+    const { backend, cli } = await shop({ answers: ["no"] });
+    for (const { id } of backend.model.state.node.values()) backend.model.lose(id);
+    backend.model.state.task.clear();
+    await cli.run("node", "rm", "n1");
+    expect(cli.stderr).toContain("shop_store (shop_data)\n  davit status names the second copies");
+  });
+
   test("`service scale` warns when several tasks would share one volume", async () => {
     const { cli } = await shop();
     expect(await cli.run("service", "scale", "shop_web=3", "shop_store=3", "--detach")).toBe(0);

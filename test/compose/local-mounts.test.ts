@@ -216,3 +216,7 @@ test("a mount with an absolute source path stays a bind mount on the node", () =
     { kind: "bind", source: "/srv/data", target: "/data", readOnly: false, createSource: true },
   ]);
 });
+
+test("the mode 0 is accepted, because it is the same in octal and decimal", () => {
+  expect(mounts("[{type: tmpfs, target: /t, tmpfs: {mode: 0}}]")).toMatchObject([{ mode: 0 }]);
+});

@@ -69,6 +69,8 @@ describe("networks, secrets and configs", () => {
     expect((await read("b")).container.networkMode).toBe("host");
     expect(await docker.refusal("POST /services/create", on("c", "back"))).toMatch(/^400 .*'back'/);
     expect(await docker.refusal("POST /networks/create", { Name: "front" })).toContain("409 network with name front");
+    await docker.call("POST /networks/create", { Name: "shop_a", Labels: { "com.docker.stack.namespace": "shop" } });
+    expect(await docker.refusal("POST /networks/create", { Name: "shop_a" })).toContain("belongs to stack shop");
   });
 
   test("an encrypted network is refused in a cluster without encryption", async () => {

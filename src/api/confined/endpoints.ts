@@ -15,7 +15,7 @@ export function remedyOfRefusal(reason: string, pattern: string): string {
   const stack = pattern.replace("*", "1");
   const flag = stack === pattern ? `--stack ${stack}` : `--stack with one stack, such as ${stack},`;
   if (reason === REFUSED_SHARED_SECRET)
-    return `for one of the stack's own, declare it in the Compose file and deploy, or add ${flag} to this command, with a name that starts with ${stack}_`;
+    return `for one of the stack's own, declare it in the Compose file and deploy, or use davit secret with ${flag} and a name that starts with ${stack}_`;
   if (reason === REFUSED_OTHER_BACKUPS)
     return "leave out --from and --from-volume to use the volume's own backups, or ask an admin";
   return "ask an admin";

@@ -14,9 +14,12 @@ type BoundVolume = { readonly volume: VolumeView; readonly services: readonly st
  * Returns the volumes that are in use and have their data only on this node. Each comes with the services that use it
  * there. If a global service also mounts the volume, `tiedTo` lists the nodes whose data the other services use. Some
  * services count although they have no task now: stopped services, idle services that are scaled to zero (`asleep`),
- * and scheduled jobs.
+ * scheduled jobs, and services that wait for the node.
  */
-export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
+export async function findBoundVolumes(
+  context: CliContext,
+  { id, name, presence }: NodeView,
+): Promise<readonly BoundVolume[]> {
   const client = await context.client();
   const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
     ({ desired }) => desired === "running",
@@ -25,11 +28,14 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   const globalServices = new Set(
     allServices.filter(({ mode }) => mode.kind === "global").map((service) => service.name),
   );
-  const asleepOrStopped = allServices.filter(({ asleep, stopped }) => asleep === true || stopped === true);
+  const idle = allServices.filter(
+    ({ name: service, asleep, stopped, desired }) =>
+      asleep === true || stopped === true || (presence !== "ready" && desired > 0 && !globalServices.has(service)),
+  );
   const scheduled = (await client("GET /v1/jobs")).filter(
     ({ mode, schedule, after }) => mode.kind === "replicated-job" && (schedule !== undefined || after.length > 0),
   );
-  const servicesWithoutTasks = new Set([...asleepOrStopped, ...scheduled].map((service) => service.name));
+  const servicesWithoutTasks = new Set([...idle, ...scheduled].map((service) => service.name));
   return (await client("GET /v1/volumes")).flatMap((volume) => {
     const { nodes, tiedTo } = volume;
     const services = runningTasks

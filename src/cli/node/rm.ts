@@ -146,7 +146,12 @@ async function printConsequences(context: CliContext, node: NodeView, input: Pru
         ? `the data of these services is deleted: ${formatBoundVolumes(boundVolumes)}`
         : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(boundVolumes)}`,
     );
-    printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
+    printInfo(
+      context,
+      node.presence === "ready"
+        ? `  to move the data first: davit node drain ${node.name} --move-volumes`
+        : "  davit status names the second copies and backups from which they can start instead",
+    );
   }
   if (input !== undefined) {
     for (const name of node.keptVolumes ?? [])

@@ -101,7 +101,7 @@ function shortName({ name, stack }: ServiceView): string {
 
 function notDeployedError(stack: string): DavitError {
   return new DavitError("not_found", `stack ${stack} is not deployed`, {
-    hint: "davit deploy deploys it. If it has another name, use --project-name; davit stack ls lists the stacks that you may see",
+    hint: "davit deploy deploys it. If it has another name, use --project-name. A confined token sees only its own stacks, which davit stack ls lists",
   });
 }
 

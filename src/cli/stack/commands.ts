@@ -56,6 +56,7 @@ import { readSecrets } from "./secrets.ts";
 import { confirmRemovals } from "./unexpected-removals.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
+import { isAnyAddress } from "../../core/model/published-port.ts";
 
 type DeployFlags = ComposeFlags &
   WaitFlags & {
@@ -237,8 +238,11 @@ async function printPorts(context: CliContext, services: readonly ServiceView[],
   const nodes = await client("GET /v1/nodes").catch(() => []);
   const hasEdgeNodes = nodes.some(({ edge }) => edge !== undefined);
   const where = hasEdgeNodes ? "every node of the main site and of the sites where it runs" : "every node";
+  const placeOf = (hostIp = ""): string =>
+    isAnyAddress(hostIp) || hostIp.startsWith("127.") ? where : "a node only if it has that address";
   for (const { name, publishedPorts = [] } of published)
-    printInfo(context, `${name} is published on ${where}: ${publishedPorts.map(formatHostPort).join(" ")}`);
+    for (const [place, ports] of Map.groupBy(publishedPorts, ({ hostIp }) => placeOf(hostIp)))
+      printInfo(context, `${name} is published on ${place}: ${ports.map(formatHostPort).join(" ")}`);
 }
 
 /**

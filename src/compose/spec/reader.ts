@@ -112,6 +112,7 @@ export class ComposeReader {
   fileMode(node: ComposeNode | undefined, path: string): number | undefined {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
+    if (text === "0") return 0;
     const digits = /^0o?([0-7]{1,4})$/.exec(text)?.[1];
     if (digits !== undefined) return Number.parseInt(digits, 8);
     // JSON has no octal numbers, so generated files have 256 for 0400.

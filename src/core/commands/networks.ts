@@ -36,7 +36,10 @@ export function createNetwork(request: NetworkRequest): Command<Network> {
     const existing = [...state.network.values()].find((network) => network.name === name);
     if (existing !== undefined && !existing.external)
       throw new DavitError("already_exists", `network with name ${name} already exists`, {
-        hint: "use that network, or choose another name",
+        hint:
+          existing.stack === undefined || existing.stack === spec.stack
+            ? "use that network, or choose another name"
+            : `choose another name: that network belongs to stack ${existing.stack}`,
       });
     const changeSet = new ChangeSet();
     const id = existing?.id ?? context.newId<"network">();

@@ -22,11 +22,32 @@ export function unmountedPathWarning(
   { volume, target, readOnly }: VolumeMount,
   mounts: readonly Mount[],
 ): string | undefined {
-  const asFolder = (path: string): string => path.replace(/\/*$/, "/");
   const covering = mounts.filter((mount) => asFolder(target).startsWith(asFolder(mount.target)));
   const isSame = (mount: Mount): boolean =>
     mount.kind === "volume" && mount.volume === volume && asFolder(mount.target) === asFolder(target);
   if (covering.some(isSame) || (readOnly && covering.length === 0)) return undefined;
   const consequence = covering.length === 0 ? ", and what the service writes at that path is lost with each task" : "";
   return `${service} no longer has the volume ${volume} at ${target}. Its data so far stays in ${volume}${consequence}`;
+}
+
+/** Warns of each volume that is newly mounted inside `outer`, because it hides the files at its path. */
+export function hiddenPathWarnings(
+  service: string,
+  outer: VolumeMount,
+  earlierMounts: readonly Mount[],
+  mounts: readonly Mount[],
+): readonly string[] {
+  return mounts
+    .filter((mount) => mount.kind === "volume")
+    .filter(
+      ({ target }) => target.startsWith(asFolder(outer.target)) && !earlierMounts.some((one) => one.target === target),
+    )
+    .map(
+      ({ volume, target }) =>
+        `${service} gets the volume ${volume} at ${target}. Files that ${outer.volume} has at that path are hidden, and are not copied`,
+    );
+}
+
+function asFolder(path: string): string {
+  return path.replace(/\/*$/, "/");
 }

@@ -28,7 +28,7 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
     defaultValue: 5_000,
     unit: "count",
     noun: "published ports",
-    remedy: "use network_mode: host for a service with large port ranges",
+    remedy: "publish fewer ports (a service with network_mode: host needs none)",
   },
   /** Before each reload, the proxy that all stacks share checks every route and computes every user's password hash. */
   routes: {

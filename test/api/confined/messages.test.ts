@@ -265,3 +265,13 @@ test("a hint with two alternatives says which of them needs an admin", () => {
   const hint = "stop it first: davit service scale ci_x=0, or davit node drain n2";
   expect(withAdminNotes({ hint }).hint).toBe(`${hint} (ask an admin: a confined token cannot use davit node drain)`);
 });
+
+test("a deployment warns once that a new volume inside another one hides that one's files", async () => {
+  const { ci } = await setUp();
+  const warnings = async (...volumes: string[]) =>
+    (await deploy(ci, stack({ volumes }, { volumes: { d: {}, up: {} } }))).warnings.join();
+  await warnings("d:/data");
+  expect(await warnings("d:/data", "up:/data2")).not.toContain("hidden");
+  expect(await warnings("d:/data", "up:/data/up")).toContain("Files that ci_d has at that path are hidden");
+  expect(await warnings("d:/data", "up:/data/up")).toBe("");
+});

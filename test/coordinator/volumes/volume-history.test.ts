@@ -1118,6 +1118,7 @@ test("a service starts on the node with its kept data, even if it gets its first
   await cluster.run(removeVolume("data"));
   await cluster.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 0, volume: "data" })])));
   await cluster.wait(3 * RENEWAL_TURN_MS);
+  await cluster.run(scaleService({ ref: "shop_db", replicas: 1 }));
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
   expect(clusterOf(cluster.shop.world.state).removedVolumesWithData).toBeUndefined();
 });

@@ -18,7 +18,7 @@ export function globalVolumeWarnings(
     );
     const settings = [...state.volume.values(), ...declaredVolumes].find((candidate) => candidate.name === name);
     if (settings === undefined || !isNodeLocalVolume(settings) || "device" in settings.driverOpts) return [];
-    if (other === undefined) return formerlyGlobalWarnings(state, spec, name);
+    if (other === undefined) return changedModeWarnings(state, spec, name);
     const [globalService, nonGlobalService] = isGlobalService(spec) ? [spec, other] : [other, spec];
     // If both services are in one stack, the warning is returned only for the global service.
     if (spec === nonGlobalService && globalService.stack === nonGlobalService.stack) return [];
@@ -26,9 +26,19 @@ export function globalVolumeWarnings(
   });
 }
 
-function formerlyGlobalWarnings(state: State, spec: ServiceSpec, name: string): readonly string[] {
+function changedModeWarnings(state: State, spec: ServiceSpec, name: string): readonly string[] {
   const pin = state.volumePin.get(state.volume.values().find((volume) => volume.name === name)?.id ?? "");
-  if (isGlobalService(spec) || pin === undefined || pin.nodeIds.length < 2 || tiedNodesOf(pin).length > 0) return [];
+  if (pin === undefined) return [];
+  if (isGlobalService(spec)) {
+    const node = state.node.get(pin.nodeIds[0] ?? "");
+    if (node === undefined || pin.tiedNodeIds !== undefined || pin.nodeIds.length > 1 || state.node.size === 1)
+      return [];
+    if (state.service.values().some((service) => service.name === spec.name && isGlobalService(service))) return [];
+    return [
+      `volume ${name} has its data on ${node.name}, so the global service ${spec.name} gets an empty volume on each other node`,
+    ];
+  }
+  if (pin.nodeIds.length < 2 || tiedNodesOf(pin).length > 0) return [];
   return [
     `volume ${name} has separate data on ${pin.nodeIds.length} nodes, and ${spec.name} gets only that of the node on which it starts. To choose the node: davit volume use ${name} --node NODE`,
   ];

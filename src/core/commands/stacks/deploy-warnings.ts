@@ -30,7 +30,10 @@ export function deployWarnings(state: State, spec: StackSpec): readonly string[]
       volume.stack === spec.name && volume.originalName === undefined && !names.has(declaredVolumeName(volume)),
   );
   return [
-    ...orphanedVolumes.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
+    ...orphanedVolumes.map(
+      ({ name, expiresAtMs, predatesPreview }) =>
+        `volume ${name} is no longer in the stack; its data stays${expiresAtMs === undefined || predatesPreview === true ? "" : " until the preview expires"}`,
+    ),
     ...volumeReplicaWarnings(state, spec),
     ...serviceWarnings(state, spec.services),
   ];

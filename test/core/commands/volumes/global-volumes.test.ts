@@ -348,3 +348,10 @@ test("a deployment warns once that a service gets only one node's data of a form
   cluster.settle();
   expect(deploy()).not.toContain("separate data");
 });
+
+test("a deployment warns once that a new global service gets a volume's data on only one node", () => {
+  const cluster = new SharedVolume([database()]);
+  const deploy = () => cluster.shop.run(deployStack(stackOf("shop", [shipper()]))).warnings.join();
+  expect(deploy()).toContain("gets an empty volume on each other node");
+  expect(deploy()).not.toContain("empty volume");
+});

@@ -118,3 +118,11 @@ test("the expiry of a preview keeps a volume that another stack has mounted unti
   shop.run(removeExpiredPreview("shop"));
   expect([shop.world.state.volume.size, shop.world.state.volumeDeletion.size]).toEqual([2, 0]);
 });
+
+test("a preview that drops a volume says that its data stays only until the expiry", () => {
+  const shop = new Shop();
+  const { volume } = shop.world.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, expiresAtMs: shop.world.nowMs + 60_000 });
+  const { warnings } = shop.run(deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })])));
+  expect(warnings.join()).toContain("its data stays until the preview expires");
+});
