@@ -18,7 +18,8 @@ import { throwIfInvalid, validationError } from "./checks/validation-error.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { updateServices } from "./update-services.ts";
-import { specOf } from "./versions.ts";
+import { specOf, currentVersion } from "./versions.ts";
+import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
 
 /**
  * The maximum number of configs of each stack, and of shared configs. The number is limited because every change of a
@@ -86,7 +87,17 @@ export function removeConfig(ref: string, ifMatch: IfMatch | undefined): Command
 export function servicesUsingConfig(state: State, config: NamedConfig): readonly Service[] {
   return [...state.service.values()]
     .filter((service) => specOf(state, service).template.container.mounts.some((mount) => isMountOf(mount, config)))
+    .filter((service) => mayUseConfig(state, service, config))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/**
+ * A mount has only a name and the hash of its contents, and a Compose file can give its own config the same two. So a
+ * match does not count across stacks if a confined token may have chosen either side.
+ */
+function mayUseConfig(state: State, service: Service, { stack }: NamedConfig): boolean {
+  if (service.stack === stack) return true;
+  return !mayBeTokenVersion(state, currentVersion(state, service)) && !hasConfinedWriter(state, stack);
 }
 
 function isMountOf(mount: Mount, { name, file }: NamedConfig): boolean {

@@ -38,6 +38,7 @@ const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume res
 const EARLIER_BACKUPS_ADVICE = /If the volume lacks that data: davit volume restore (\S+)\. .*? --force/;
 /** Matches why a hidden service cannot follow its volume to a node. The reason quotes that service's constraints. */
 const REASON_OF_HIDDEN_SERVICE = /\(hidden\) cannot run there:.*/s;
+const DETAILS_OF_HIDDEN_TASK = /(?<=preempted by \(hidden\))\S* of priority -?\d+/g;
 /** Matches a recommended command that has a hidden name among its arguments, so that nobody could run it. */
 const COMMAND_WITH_HIDDEN_NAME =
   /davit (?:service|volume|stack|secret|network|job|rollout|node|grant|image|logs|ps)(?: (?!or |and )[\w=/-]+){0,5}[ =]\(hidden\)(?:(?! or | and |[.,;:)](?: |$)).)*/g;
@@ -94,6 +95,7 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
         .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
           isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
         )
+        .replaceAll(DETAILS_OF_HIDDEN_TASK, "")
         .replaceAll(COMMAND_WITH_HIDDEN_NAME, "(a command for another stack: ask an admin)")
         .replace(REASON_OF_HIDDEN_SERVICE, "a service of another stack needs the volume, and cannot run there"),
     ),

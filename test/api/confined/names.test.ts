@@ -129,9 +129,7 @@ describe("names", () => {
     const subject = { kind: "stack", id: "ci", name: "ci" };
     const events = [{ type: "task.stopped", subject, message: "preempted by gone_vip.1 of priority 9" }];
     await backend.mutate(() => ({ changes: [], preconditions: [], events, audit: [], result: undefined }));
-    expect(await Array.fromAsync(ci.events({ past: true }))).toMatchObject([
-      { message: "preempted by (hidden).1 of priority 9" },
-    ]);
+    expect(await Array.fromAsync(ci.events({ past: true }))).toMatchObject([{ message: "preempted by (hidden)" }]);
   });
 
   test("a command that would need a hidden name is not recommended to a confined token", async () => {
