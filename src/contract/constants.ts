@@ -96,6 +96,8 @@ export type ErrorKind =
   | "earlier_backups"
   /** `--delete-previous` has deleted nothing, because the data has been used or changed since the command. */
   | "data_changed"
+  /** Replaced data must first move to its volume's node, or other volumes would go back to old copies. */
+  | "move_needed"
   /** The coordinator that got the request is not the primary, and cannot reach a primary. Nothing was done. */
   | "no_primary";
 

@@ -253,3 +253,19 @@ test.each([true, false])("a rejected task does not block `volume adopt` if its v
   const isStillOnN1 = model.state.task.values().some(({ nodeId, desired }) => nodeId === N1 && desired === "running");
   expect([code === 0, isStillOnN1]).toEqual([isGone, !isGone]);
 });
+
+test.each([
+  ["is refused while their current data is available", {}, false, "move_needed"],
+  ["is accepted if the user names the node", { node: "n2" }, false, "n2"],
+  ["is accepted if their node is lost", {}, true, "n2"],
+])("a use of replaced data that takes other volumes back to old copies %s", async (_, body, isLost, outcome) => {
+  const { backend, client } = await serveShopWithReplacedData();
+  await mountLogsToo(client);
+  backend.run(20_000);
+  if (isLost) backend.model.lose(N1);
+  const result = await client("POST /v1/volumes/{ref}/use", { ref: "replaced", body }).then(
+    ({ transfer }) => transfer?.to,
+    (error: { kind?: string }) => error.kind ?? error,
+  );
+  expect(result).toBe(outcome);
+});

@@ -28,11 +28,11 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
     },
   },
   async func({ node, ...waitFlags }, ref) {
-    const body = node === undefined ? {} : { node };
     const client = await this.client();
     const volumesBefore = await client("GET /v1/volumes");
     await checkStaysConsistent(this, volumesBefore, ref);
-    const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
+    const volume = await requestUse(this, ref, node, waitFlags);
+    if (volume === undefined) return;
     const before = volumesBefore.find(({ id }) => id === volume.id);
     const [target] = volume.transfer === undefined ? (volume.tiedTo ?? volume.nodes) : [volume.transfer.to];
     if (before !== undefined && target !== undefined) await warnIfLeavingHostFolders(this, before, target);
@@ -53,6 +53,33 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
     await waitForServicesOf(this, volume.id, waitFlags);
   },
 });
+
+/** First moves replaced data to its volume's node, if the coordinator requires that. Returns undefined after Ctrl-C. */
+async function requestUse(
+  context: CliContext,
+  ref: string,
+  node: string | undefined,
+  flags: TransferWaitFlags,
+): Promise<VolumeView | undefined> {
+  const client = await context.client();
+  const use = (): Promise<VolumeView> =>
+    client("POST /v1/volumes/{ref}/use", { ref, body: node === undefined ? {} : { node } });
+  try {
+    return await use();
+  } catch (error) {
+    if (!(error instanceof DavitError) || error.kind !== "move_needed" || flags.detach) throw error;
+    const { name, replaced } = await client("GET /v1/volumes/{ref}", { ref });
+    const { nodes, tiedTo: [target] = nodes } = await client("GET /v1/volumes/{ref}", { ref: replaced?.volume ?? ref });
+    if (target === undefined) throw error;
+    printInfo(
+      context,
+      `${name} first moves to ${target}, so that the other volumes of its services keep their data. If you interrupt this, run the command again`,
+    );
+    const moving = await client("POST /v1/volumes/{ref}/move", { ref, body: { node: target } });
+    if (moving.transfer === undefined) throw error;
+    return (await waitForTransfer(context, moving, flags)) ? await use() : undefined;
+  }
+}
 
 /**
  * Volumes that a service mounts together, such as a database and its log, must be from the same moment. Throws

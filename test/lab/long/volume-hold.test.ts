@@ -67,6 +67,23 @@ test("a disk that is mounted inside a volume is neither replaced by an import no
   expect(await lab.on(node, "cat /srv/nas/a; docker volume ls -q --filter name=nas_data")).toBe("photo");
 }, 300_000);
 
+test("undoing an import after a move leaves the service's other volume as it is", async () => {
+  const { coordinator } = cluster;
+  const stack = new LabStack(cluster, "undo");
+  await stack.mustDeploy({ db: { ...database(stack), volumes: ["data:/data", "up:/up"] } }, ["data", "up"]);
+  const inspect = () => coordinator.json<VolumeView>(["volume", "inspect", "undo_up"]);
+  await lab.on((await inspect()).nodes.join(), `echo photo > ${logOf("undo_up")}`);
+  await coordinator.must(["volume", "import", "undo_up", "--allow-empty"], { stdin: "\0".repeat(10_240) });
+  await coordinator.must(["volume", "move", "undo_data"]);
+  const { nodes, replacedData } = await inspect();
+  await lab.on(nodes.join(), `echo order > ${logOf("undo_data")}`);
+  await coordinator.must(["volume", "use", replacedData?.[0]?.name ?? ""]);
+  expect(await coordinator.must(["service", "exec", "undo_db", "cat", "/up/log", "/data/log"])).toMatch(
+    /photo\s+order/,
+  );
+  await coordinator.must(["stack", "rm", "undo", "--volumes"]);
+}, 300_000);
+
 async function restoreCoordinator(backup: string) {
   const { coordinator } = cluster;
   await coordinator.kill();

@@ -282,4 +282,11 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     replace: "",
     test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "starts on the node with its kept data" },
   },
+  {
+    name: "bringing back one volume's replaced data takes another volume back to an old copy",
+    in: "useVolumeData",
+    find: "input.node === undefined",
+    replace: "false",
+    test: { file: "test/cli/volume-replacement.test.ts", title: "takes other volumes back" },
+  },
 ];

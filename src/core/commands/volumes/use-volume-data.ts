@@ -16,7 +16,7 @@ import { type Command, type CommandContext, type CommandOutcome, unchanged } fro
 import { findByNameOrId } from "../resolve.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { cancelDeletionOn, checkNoPendingDeletion } from "./volume-deletions.ts";
+import { cancelDeletionOn, checkNoPendingDeletion, nodeName } from "./volume-deletions.ts";
 import { volumesToSwitch } from "./volume-groups.ts";
 import { putNewImport } from "./volume-transfers.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "./volume-users.ts";
@@ -24,7 +24,7 @@ import { switchData } from "./volumes.ts";
 
 export type UseVolumeDataInput = {
   readonly ref: string;
-  /** The node that has the stale data. Not needed if `ref` is a volume that holds replaced data. */
+  /** The node that has the stale data. For replaced data it is needed only to let other volumes go back too. */
   readonly node?: string | undefined;
   readonly worldOf: (state: State) => World;
   /** The names of the Docker volumes on the node that has the data. */
@@ -88,6 +88,7 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       throw new DavitError("forbidden", `${prefix}: a service needs it on the same node as a volume of another stack`, {
         hint: "leave the volume on its node, or ask an admin",
       });
+    if (input.node === undefined) checkKeepsOtherVolumes(world, requestedVolume, volumes, prefix);
     if (missingVolume !== undefined)
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
         hint: `to keep the current node, export the data and import it: davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}`,
@@ -97,6 +98,29 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       ? useOldCopy(world, context, { volume, volumes, node }, prefix)
       : useReplacedData(state, context, { volume, replaced: requestedVolume, node }, prefix);
   };
+}
+
+/** Throws `conflict` if a volume that the user has not named would give up available data for an old copy. */
+function checkKeepsOtherVolumes(
+  world: World,
+  { name, originalName }: Volume,
+  switched: readonly Volume[],
+  prefix: string,
+): void {
+  for (const other of switched.filter((volume) => volume.name !== originalName)) {
+    const pin = world.state.volumePin.get(other.id);
+    const nodeId = dataNodesOf(pin).find((id) => world.presence.get(id) === "ready");
+    if (nodeId === undefined || (pin?.isMissing ?? pin?.conflict) !== undefined) continue;
+    const node = nodeName(world.state, nodeId);
+    throw new DavitError(
+      "conflict",
+      `${prefix}: its services also need ${other.name}, whose current data is on ${node}`,
+      {
+        kind: "move_needed",
+        hint: `run davit volume move ${name} ${node}, and then davit volume use ${name}`,
+      },
+    );
+  }
 }
 
 function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[], node: Node, prefix: string): void {
