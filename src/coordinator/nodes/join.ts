@@ -11,6 +11,7 @@ import {
   checkNewNodeName,
   hasUnreportedVolumes,
   nodeNameOfHost,
+  checkIsNewHost,
 } from "../../core/commands/add-node.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "../../core/facts/nodes.ts";
@@ -147,6 +148,7 @@ export class NodeJoiner {
       nodeNamesById: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
       connectedNodes: this.#snapshotConnections(),
       onHostKey: (key) => (attempt.hostKey = key),
+      checkCanJoin: (hostKey) => checkIsNewHost(queue.state, { address: request, hostKey }),
       removedNodes: { ids: new Set(queue.state.removedNode.keys()), volumes: volumesOnRemovedNodes(queue.state) },
       issuerKeys: issuerKeys(),
       clusterKey,

@@ -80,7 +80,11 @@ export function hasUnreportedVolumes(state: State, id: NodeId): boolean {
   return clusterOf(state).unreportedHosts?.some(({ name }) => name === state.node.get(id)?.name) === true;
 }
 
-function checkIsNewHost(state: State, { name, address, hostKey, edge }: NewNode): void {
+/** Throws `already_exists` if a node has this name, or this address and host key. */
+export function checkIsNewHost(
+  state: State,
+  { name, address, hostKey, edge }: Pick<NewNode, "address" | "hostKey" | "edge"> & { readonly name?: string },
+): void {
   const { unreportedHosts = [] } = clusterOf(state);
   const hasJoinedAfterBackup = unreportedHosts.some(
     (host) => host.hasJoinedAfterBackup === true && (host.host === address.host || host.name === name),

@@ -55,6 +55,8 @@ export type JoinInput = {
   readonly connectedNodes?: { readonly ids: ReadonlySet<string>; readonly isAlive: (id: string) => Promise<boolean> };
   /** Called after the login, with the host key that the user has accepted. */
   readonly onHostKey?: (hostKey: string) => void;
+  /** Called before the containers and files of an earlier membership are removed. Throws if the host cannot join anyway. */
+  readonly checkCanJoin?: (hostKey: string) => void;
   /** The IDs of removed nodes, and the volumes that may still be on their hosts. Absent if there are none. */
   readonly removedNodes?: { readonly ids: ReadonlySet<string>; readonly volumes: readonly string[] };
   /** The token issuer's public keys, as JWK JSON. */
@@ -162,6 +164,7 @@ function preflightStep(
       wallNowMs: input.wallNowMs,
       beforeRemoval: async (facts) => {
         if (cloneSourceNameOf(facts, membership) !== undefined) await confirmClone(input, facts);
+        input.checkCanJoin?.(connection.hostKey);
       },
     });
     return { value: { ...value, root }, message };

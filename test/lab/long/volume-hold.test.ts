@@ -153,6 +153,8 @@ test("a node that boots after a restore of the coordinator starts no task on dat
 
 test("a volume stays on hold when the node with its newest data is removed, and goes on there when the host is added again", async () => {
   const { stack, first, second, inspect } = await restoreBeforePromotion("gone");
+  const backup = `${cluster.coordinator.dataDir}.tar.gz`;
+  await cluster.coordinator.must(["backup", backup]);
   await cluster.coordinator.must(["node", "rm", second, "--force"]);
   await waitUntil("the hold names the removed host", 120_000, async () => {
     const { hold } = await inspect();
@@ -165,4 +167,8 @@ test("a volume stays on hold when the node with its newest data is removed, and 
   expect(await lab.on(first, `cat ${logOf("gone_data")}`)).toBe("started");
   expect(await lab.on(second, `cat ${logOf("gone_data")}`)).toContain("started\nstarted");
   expect((await inspect()).hold).toBeUndefined();
+  // A coordinator that still has the host's earlier record must refuse the join before it removes the containers.
+  await restoreCoordinator(backup);
+  await expect(joinNodes(lab, cluster.coordinator, [second])).rejects.toThrow(`it is already node ${second}`);
+  expect(await lab.containers(second, "davit.service=gone_db")).toHaveLength(1);
 }, 900_000);
