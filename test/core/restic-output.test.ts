@@ -13,3 +13,8 @@ test("a missing file of the repository is named, although many errors about rest
   expect(describeResticFailure(stderrTail)).toContain(damage);
   expect(describeResticFailure(damage)).toBe(damage);
 });
+
+test("a failed write over SFTP says that the repository's disk may be full", () => {
+  const line = 'Save(<data/4e20b0>) returned error, retrying after 1s: Write: sftp: "Failure" (SSH_FX_FAILURE)';
+  expect(describeResticFailure(line)).toBe(`the repository's disk may be full; ${line}`);
+});

@@ -87,8 +87,12 @@ export function describeResticFailure(errorOutput: string): string {
   const lastLines = lines.slice(-MAX_ERROR_LINES);
   // After damaged data, restic reports further errors for each file that it could not write.
   const damage = lastLines.some(indicatesRepositoryDamage) ? [] : (lines.findLast(indicatesRepositoryDamage) ?? []);
-  return lockErrorLine ?? [damage, lastLines].flat().join("; ");
+  const advice = lines.some((line) => SFTP_WRITE_FAILURE.test(line)) ? "the repository's disk may be full" : [];
+  return lockErrorLine ?? [advice, damage, lastLines].flat().join("; ");
 }
+
+/** Version 3 of SFTP has no code for a full disk, so OpenSSH reports a general failure. */
+const SFTP_WRITE_FAILURE = /Write: .*SSH_FX_FAILURE/;
 
 /** Matches the lines of a Go stack trace, which older versions print after some errors. */
 const STACK_LINE_PATTERN = /^(\S+\.(go|s):\d+|(github\.com|golang\.org|main|runtime)[./]\S+)$/;

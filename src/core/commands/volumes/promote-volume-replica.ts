@@ -54,9 +54,6 @@ export function promoteVolumeReplica(
     const prefix = `cannot promote the copy of ${volume.name}`;
     checkNotBlocked(state, volume, prefix);
     const replica = volumeReplicaOf(state, volume.id);
-    const oldCopyHints = staleDataNodesOf(state, volume).map(
-      (id) => `use an old copy: davit volume use ${volume.name} --node ${nodeName(state, id)}, `,
-    );
     const firstCopyNote =
       replica === undefined ? "" : `. ${unfinishedSyncAdvice(volume.name, nodeName(state, replica.nodeId))}`;
     const world = worldOf(state);
@@ -69,7 +66,7 @@ export function promoteVolumeReplica(
       );
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        hint: `wait for the volume's node, ${oldCopyHints.join("")}or restore a backup if there is one: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
+        hint: `wait for the volume's node, ${oldCopyHint(state, volume)}or restore a backup if there is one: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
       });
     const primaryNodeId = primaryNodeOf(state, replica);
     const isPrimaryDataMissing = isDataReportedMissing || state.volumePin.get(volume.id)?.isMissing === true;
@@ -89,6 +86,13 @@ export function promoteVolumeReplica(
       });
     return { ...promote(state, replica, nowMs), result: volume };
   };
+}
+
+function oldCopyHint(state: State, volume: Volume): string {
+  const nodes = staleDataNodesOf(state, volume).map((id) => nodeName(state, id));
+  if (nodes.length === 0) return "";
+  const node = nodes.length === 1 ? nodes.join() : "NODE (davit volume ls shows their ages and sizes)";
+  return `use an old copy: davit volume use ${volume.name} --node ${node}, `;
 }
 
 /** Returns the node with the volume's data, unless that node does not answer, or the data is gone or was given up. */
