@@ -18,8 +18,8 @@ import { throwIfInvalid, validationError } from "./checks/validation-error.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { updateServices } from "./update-services.ts";
-import { specOf, currentVersion } from "./versions.ts";
-import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
+import { specOf } from "./versions.ts";
+import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 
 /**
  * The maximum number of configs of each stack, and of shared configs. The number is limited because every change of a
@@ -93,11 +93,11 @@ export function servicesUsingConfig(state: State, config: NamedConfig): readonly
 
 /**
  * A mount has only a name and the hash of its contents, and a Compose file can give its own config the same two. So a
- * match does not count across stacks if a confined token may have chosen either side.
+ * match does not count across stacks if a confined token can change either one. It can also roll back to an admin's version.
  */
 function mayUseConfig(state: State, service: Service, { stack }: NamedConfig): boolean {
   if (service.stack === stack) return true;
-  return !mayBeTokenVersion(state, currentVersion(state, service)) && !hasConfinedWriter(state, stack);
+  return !hasConfinedWriter(state, service.stack) && !hasConfinedWriter(state, stack);
 }
 
 function isMountOf(mount: Mount, { name, file }: NamedConfig): boolean {

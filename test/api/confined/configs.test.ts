@@ -7,15 +7,22 @@ import { setUp, stack } from "./set-up.ts";
 const withConfig = (name: string, stackName = "ci") =>
   stack({ configs: [name] }, { configs: { [name]: { content: "default" } } }, stackName);
 
-test("a confined token's config with the name and contents of a shared config does not get its new contents", async () => {
-  const { ci, client } = await setUp();
-  await client("PUT /v1/configs/{name}", { name: "site", body: { data: btoa("default") } });
-  await deploy(ci, withConfig("site"));
-  await deploy(client, withConfig("site", "own"));
-  const changed = await client("PUT /v1/configs/{name}", { name: "site", body: { data: btoa("new") } }, { ifMatch: 1 });
-  expect(changed.services).toEqual(["own_x"]);
-  expect((await ci("GET /v1/services/{ref}", { ref: "ci_x" })).version).toBe(1);
-});
+test.each(["the token", "an admin"])(
+  "a confined stack that %s has deployed does not get the new contents of a shared config",
+  async (author) => {
+    const { ci, client } = await setUp();
+    await client("PUT /v1/configs/{name}", { name: "site", body: { data: btoa("default") } });
+    await deploy(author === "the token" ? ci : client, withConfig("site"));
+    await deploy(client, withConfig("site", "own"));
+    const changed = await client(
+      "PUT /v1/configs/{name}",
+      { name: "site", body: { data: btoa("new") } },
+      { ifMatch: 1 },
+    );
+    expect(changed.services).toEqual(["own_x"]);
+    expect((await ci("GET /v1/services/{ref}", { ref: "ci_x" })).version).toBe(1);
+  },
+);
 
 test("a confined token cannot prevent the removal of another stack's config", async () => {
   const { ci, client } = await setUp();
