@@ -1,12 +1,19 @@
-// Tells whether a service can still return to an earlier version. Its tasks would get an empty volume in place of a
-// removed one, or whichever Docker volume has that name on their node, and davit would have no record of it. Pure.
+// Finds what is left of removed volumes: their kept data, and the versions that mount them. The tasks of such a version
+// would get an empty volume, or whichever Docker volume has that name on their node, without a record of it. Pure.
 
 import type { ServiceVersion } from "../model/records.ts";
 import type { State } from "../model/world.ts";
+import type { RemovedVolumeWithData } from "../model/volume-pin.ts";
 
 /** Returns the name of a volume that the version mounts, and that has been removed. */
 export function removedVolumeOf({ volume }: State, version: ServiceVersion | undefined): string | undefined {
   return (version?.spec.template.container.mounts ?? [])
     .flatMap((mount) => (mount.kind === "volume" ? mount.volume : []))
     .find((name) => !volume.values().some((other) => other.name === name));
+}
+
+/** Returns the record of the data that a removed volume of this name has left on nodes. */
+export function keptDataOf(state: State, name: string): RemovedVolumeWithData | undefined {
+  const [cluster] = state.cluster.values();
+  return cluster?.removedVolumesWithData?.find((kept) => kept.name === name);
 }

@@ -138,4 +138,6 @@ export type RemovedVolumeWithData = {
   readonly nodeIds: readonly NodeId[];
   /** Set if the volume had a driver or driver options. Docker applies them to any later volume of that name. */
   readonly hasDriverSettings?: true;
+  /** As in the volume's pin. */
+  readonly wasResetToEmpty?: true;
 };

@@ -12,6 +12,7 @@ import { isEligibleIfEmpty } from "./filters.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { type NodeUsage, reservedFraction } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
+import { keptDataOf } from "../facts/removed-volumes.ts";
 
 /**
  * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly. Such a
@@ -73,9 +74,8 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
 
 /** A new volume would start empty anywhere but on the node where a removed volume of its name has left its newest data. */
 function keptDataScores({ world, pins }: SchedulingContext): readonly Score[] {
-  const [cluster] = world.state.cluster.values();
   return pins.flatMap(({ volume, nodeIds }) => {
-    const kept = cluster?.removedVolumesWithData?.find(({ name }) => name === volume.name);
+    const kept = keptDataOf(world.state, volume.name);
     if (kept === undefined || nodeIds.length > 0) return [];
     return {
       name: `lacks the kept data of ${volume.name}`,

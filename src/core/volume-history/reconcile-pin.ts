@@ -35,6 +35,7 @@ import {
 } from "./choose-copy.ts";
 import { copiesOf, type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
 import { withOtherData } from "./other-data.ts";
+import { keptDataOf } from "../facts/removed-volumes.ts";
 
 export type PinReconcileContext = {
   readonly state: State;
@@ -99,7 +100,7 @@ export function reconcileVolumePin(
   }
   // The pin has several nodes if tasks ran on each of them at a restore. The user chooses a copy by these times.
   else if (pin.conflict?.kind === "diverged") next = withLastUsedTimes(state, pin, copies);
-  next = withOtherData(context, volume, withOutsidePaths(next, copies));
+  next = withOtherData(context, volume, withOutsidePaths(withKeptDataChecked(state, volume, next), copies));
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
   else if (pin.conflict === undefined && !mayPinBeWrong && !isGlobal)
@@ -136,6 +137,13 @@ function isPlacedOnLeftoverData(
   return copies.some(
     ({ nodeId, history }) => nodeIds.includes(nodeId) && history !== undefined && history.role !== "primary",
   );
+}
+
+/** Marks a new volume that has not got the data which `davit volume rm --keep-data` left, even if that data's node is down. */
+function withKeptDataChecked(state: State, { name }: Volume, pin: VolumePin): VolumePin {
+  const { nodeIds: [keptNodeId] = [], wasResetToEmpty } = keptDataOf(state, name) ?? {};
+  if (keptNodeId === undefined || pin.nodeIds.length === 0) return pin;
+  return pin.nodeIds.includes(keptNodeId) && wasResetToEmpty !== true ? pin : { ...pin, wasResetToEmpty: true };
 }
 
 /** Whether `davit volume rm --keep-data` left data on one node, and the new volume has started on a different node. */

@@ -1110,6 +1110,24 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   });
 });
 
+test("a volume that starts empty while the node with its kept data is down is marked, also after another removal", async () => {
+  const cluster = await started();
+  const removeAndDeploy = async (): Promise<string> => {
+    await cluster.run(removeService({ ref: "shop_db" }));
+    await cluster.run(removeVolume("data"));
+    cluster.shop.world.availability(asId("n1"), "pause");
+    cluster.setReady("n1", false);
+    const stack = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "data" })]);
+    const { warnings } = cluster.shop.run(deployStack(stack));
+    await cluster.wait();
+    await cluster.write("new");
+    expect(cluster.view()).toMatchObject({ nodes: ["n2"], isForgotten: true });
+    return warnings.join();
+  };
+  expect(await removeAndDeploy()).toContain("n1 takes no tasks now, so the volume starts EMPTY");
+  expect(await removeAndDeploy()).toContain("gets that data if it can run on n2");
+});
+
 test("a service starts on the node with its kept data, even if it gets its first task much later", async () => {
   const cluster = await started();
   await cluster.move("n2");

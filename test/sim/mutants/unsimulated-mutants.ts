@@ -289,4 +289,11 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     replace: "false",
     test: { file: "test/cli/volume-replacement.test.ts", title: "takes other volumes back" },
   },
+  {
+    name: "kept data can be pruned without --force if its node was down when the volume started empty",
+    in: "reconcileVolumePin",
+    find: "withKeptDataChecked(state, volume, next)",
+    replace: "next",
+    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "with its kept data is down is marked" },
+  },
 ];

@@ -9,19 +9,28 @@ import { type ServiceSpec, type VolumeSpec, isNodeLocalVolume } from "../../mode
 import type { RemovedVolumeWithData } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volume-history/inventory.ts";
-import { nodeName, volumeExists } from "./volume-deletions.ts";
+import { nodeName, volumeExists, isNodeAway } from "./volume-deletions.ts";
 import { hasRecordedData } from "../../facts/blocked-volumes.ts";
+import { keptDataOf } from "../../facts/removed-volumes.ts";
 
 /** `state` must be the state from before the volumes were removed. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
   const added = volumes.flatMap((volume) => {
     const { id, name, stack, external } = volume;
-    const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+    const { nodeIds = [], staleNodeIds = [], wasResetToEmpty } = state.volumePin.get(id) ?? {};
     const owner = stack === undefined || external ? {} : { stack };
     const driver = hasDriverSettings(volume) ? ({ hasDriverSettings: true } as const) : {};
     return nodeIds.length + staleNodeIds.length === 0
       ? []
-      : [{ name, ...owner, ...driver, nodeIds: [...nodeIds, ...staleNodeIds] }];
+      : [
+          {
+            name,
+            ...owner,
+            ...driver,
+            ...(wasResetToEmpty && { wasResetToEmpty }),
+            nodeIds: [...nodeIds, ...staleNodeIds],
+          },
+        ];
   });
   if (added.length === 0) return [];
   const cluster = clusterOf(state);
@@ -58,12 +67,17 @@ export function nodesWithKeptData(state: State, name: string): readonly string[]
 
 /** Returns the warning for a new volume whose name has kept data, or undefined if there is none. */
 export function keptDataWarning(state: State, name: string): string | undefined {
-  const [cluster] = state.cluster.values();
-  const nodeIds = cluster?.removedVolumesWithData?.find((kept) => kept.name === name)?.nodeIds ?? [];
+  const nodeIds = keptDataOf(state, name)?.nodeIds ?? [];
   const nodes = nodeIds.map((id) => nodeName(state, id));
   const [node] = nodes;
   if (node === undefined || volumeExists(state, name)) return undefined;
-  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. The service gets that data if it can run on ${node}. On another node the volume starts empty; davit volume use ${name} --node ${node} then takes the service to the data`;
+  const isAvailable = nodeIds
+    .slice(0, 1)
+    .every((id) => state.node.get(id)?.availability === "active" && !isNodeAway(state, id));
+  const outlook = isAvailable
+    ? `The service gets that data if it can run on ${node}. On another node the volume starts empty`
+    : `${node} takes no tasks now, so the volume starts EMPTY on another node`;
+  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. ${outlook}; davit volume use ${name} --node ${node} then takes the service to the data`;
 }
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */
