@@ -263,7 +263,7 @@ async function findContinuedCopies(
   const moved = volumes.filter((volume) => wasMovedFrom(state, volume, nodeId));
   const byCurrentNode = Map.groupBy(moved, ({ id }) => state.volumePin.get(id)?.nodeIds[0]);
   const queries = [...byCurrentNode].map(async ([currentNodeId, group]) => {
-    if (currentNodeId === undefined) return [];
+    if (currentNodeId === undefined || !backend.world().state.node.has(currentNodeId)) return [];
     const names = group.map(({ name }) => name);
     // A failure of the other node must not hide this node's sizes. The copies then count as having their own writes.
     return await backend.continuedOldCopies(nodeId, currentNodeId, names).catch(() => []);
