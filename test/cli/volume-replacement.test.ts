@@ -257,7 +257,7 @@ test.each([true, false])("a rejected task does not block `volume adopt` if its v
 test.each([
   ["is refused while their current data is available", {}, false, "move_needed"],
   ["is accepted if the user names the node", { node: "n2" }, false, "n2"],
-  ["is accepted if their node is lost", {}, true, "n2"],
+  ["is refused while their node is lost", {}, true, "conflict"],
 ])("a use of replaced data that takes other volumes back to old copies %s", async (_, body, isLost, outcome) => {
   const { backend, client } = await serveShopWithReplacedData();
   await mountLogsToo(client);
@@ -265,7 +265,19 @@ test.each([
   if (isLost) backend.model.lose(N1);
   const result = await client("POST /v1/volumes/{ref}/use", { ref: "replaced", body }).then(
     ({ transfer }) => transfer?.to,
-    (error: { kind?: string }) => error.kind ?? error,
+    (error: { kind?: string; code: string }) => error.kind ?? error.code,
   );
   expect(result).toBe(outcome);
+});
+
+test("a volume that goes back to an old copy along with the named one gets a warning, and its writes are recorded as given up", async () => {
+  const { backend, client } = await serveShop();
+  await mountLogsToo(client);
+  backend.run(20_000);
+  const cli = new Harness({ client });
+  await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
+  expect(cli.stderr).toMatch(/warning: shop_data has gone back to its old copy too.*export shop_data --node n1/);
+  const { volume, volumePin } = backend.model.state;
+  const givenUp = [...volume.values()].filter(({ id }) => volumePin.get(id)?.givenUpOn !== undefined);
+  expect(givenUp.map(({ name }) => name)).toEqual(["shop_data"]);
 });

@@ -49,6 +49,12 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
           ? ""
           : `; the data on ${nodesWithOldCopy.join(", ")} stays until davit volume prune`;
       printResult(this, `${name} is used on ${tiedTo.join()} from now on${note}`);
+      const [previousNode] = previous?.tiedTo ?? previous?.nodes ?? [];
+      if (id !== volume.id && previousNode !== undefined && nodesWithOldCopy.includes(previousNode))
+        printInfo(
+          this,
+          `warning: ${name} has gone back to its old copy too, because a service mounts both. To bring its newer data along: davit volume export ${name} --node ${previousNode} > new.tar, then davit volume import ${name} < new.tar`,
+        );
     }
     await waitForServicesOf(this, volume.id, waitFlags);
   },

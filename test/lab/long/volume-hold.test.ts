@@ -81,6 +81,7 @@ test("undoing an import after a move leaves the service's other volume as it is"
   expect(await coordinator.must(["service", "exec", "undo_db", "cat", "/up/log", "/data/log"])).toMatch(
     /photo\s+order/,
   );
+  expect((await inspect()).replacedData).toEqual(replacedData);
   await coordinator.must(["stack", "rm", "undo", "--volumes"]);
 }, 300_000);
 

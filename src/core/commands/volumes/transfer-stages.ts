@@ -257,8 +257,11 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
   const { id, to: targetNodeId, undoFromVolume, startedAtMs } = transfer;
   for (const source of state.volume.values()) {
     if (source.name !== undoFromVolume) continue;
-    changeSet.remove("volume", source);
-    changeSet.addChange({ op: "delete", kind: "volumePin", id: source.id });
+    // A copy that a move of the replaced data has left stays listed, with the time at which the data was replaced.
+    const leftOn = state.volumePin.get(source.id)?.staleNodeIds ?? [];
+    const nodeIds = leftOn.slice(0, 1);
+    if (leftOn.length === 0) changeSet.remove("volume", source);
+    changeSet.addChange(putPin({ id: source.id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: leftOn.slice(1) }));
   }
   for (const member of volumesToSwitch(state, volume, targetNodeId)) {
     switchData(state, changeSet, member, { targetNodeId, generation: id, nowMs: startedAtMs, isKnownToHaveData: true });

@@ -100,27 +100,34 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
   };
 }
 
-/** Throws `conflict` if a volume that the user has not named would give up available data for an old copy. */
+/** Throws `conflict` if a volume that the user has not named would go back to an old copy. */
 function checkKeepsOtherVolumes(
   world: World,
   { name, originalName }: Volume,
   switched: readonly Volume[],
   prefix: string,
 ): void {
-  for (const other of switched.filter((volume) => volume.name !== originalName)) {
-    const pin = world.state.volumePin.get(other.id);
-    const nodeId = dataNodesOf(pin).find((id) => world.presence.get(id) === "ready");
-    if (nodeId === undefined || (pin?.isMissing ?? pin?.conflict) !== undefined) continue;
-    const node = nodeName(world.state, nodeId);
+  const other = switched.find((volume) => volume.name !== originalName);
+  if (other === undefined) return;
+  const pin = world.state.volumePin.get(other.id);
+  const nodeId = dataNodesOf(pin).find((id) => world.presence.get(id) === "ready");
+  if (nodeId === undefined || (pin?.isMissing ?? pin?.conflict) !== undefined)
     throw new DavitError(
       "conflict",
-      `${prefix}: its services also need ${other.name}, whose current data is on ${node}`,
+      `${prefix}: its services also need ${other.name}, whose current data is unavailable`,
       {
-        kind: "move_needed",
-        hint: `run davit volume move ${name} ${node}, and then davit volume use ${name}`,
+        hint: `first get that data back, as davit status advises. To take ${other.name} back to an old copy too, add --node with the node of ${name}`,
       },
     );
-  }
+  const node = nodeName(world.state, nodeId);
+  throw new DavitError(
+    "conflict",
+    `${prefix}: its services also need ${other.name}, whose current data is on ${node}`,
+    {
+      kind: "move_needed",
+      hint: `run davit volume move ${name} ${node}, and then davit volume use ${name}`,
+    },
+  );
 }
 
 function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[], node: Node, prefix: string): void {
@@ -135,7 +142,7 @@ function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[
     : undefined;
   if (reason !== undefined)
     throw new DavitError("conflict", `${prefix}: ${reason}`, {
-      hint: "davit service explain SERVICE shows what its tasks need",
+      hint: "davit service explain SERVICE shows what its tasks need. If a constraint excludes that node, deploy the stack without it first",
     });
 }
 
@@ -166,7 +173,9 @@ function useOldCopy(
       generation: newId(),
       nowMs,
       isKnownToHaveData: true,
-      isInformedChoice: dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
+      isInformedChoice:
+        volumeToSwitch === volume &&
+        dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
     });
     const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until you run davit volume prune`;
     changeSet.addEvent({ type: "volume.located", subject: { kind: "volume", id, name }, message });
