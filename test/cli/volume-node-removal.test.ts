@@ -180,3 +180,12 @@ test("`node rm` names a volume that has separate data on each node", async () =>
   await cli.run("node", "rm", "n2");
   expect(cli.stderr).toContain("keeps its own data of shop_data");
 });
+
+test("a node's volumes are measured although one is the old copy of data on a removed node", async () => {
+  const { backend, client, id } = await serveShop();
+  const [lineage, movedFrom] = [nextLineage("move"), { generation: "move", nodeIds: [N2] }];
+  backend.model.state.volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], lineage, movedFrom });
+  backend.model.state.node.delete(N1);
+  const sizes = (await client("GET /v1/volume-sizes")).filter(({ node }) => node === "n2");
+  expect(sizes.map(({ isUnreachable }) => isUnreachable)).toEqual([undefined]);
+});

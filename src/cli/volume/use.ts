@@ -53,7 +53,7 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
       if (id !== volume.id && previousNode !== undefined && nodesWithOldCopy.includes(previousNode))
         printInfo(
           this,
-          `warning: ${name} has gone back to its old copy too, because a service mounts both. To bring its newer data along: davit volume export ${name} --node ${previousNode} > new.tar, then davit volume import ${name} < new.tar`,
+          `warning: ${name} has gone back to its old copy too, because a service mounts both. If you need the data that it had until now: davit volume export ${name} --node ${previousNode} > new.tar, then davit volume import ${name} < new.tar`,
         );
     }
     await waitForServicesOf(this, volume.id, waitFlags);

@@ -296,4 +296,11 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     replace: "next",
     test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "with its kept data is down is marked" },
   },
+  {
+    name: "a node counts as silent because it has the old copy of a removed node's volume",
+    in: "findContinuedCopies",
+    find: "|| !backend.world().state.node.has(currentNodeId)",
+    replace: "",
+    test: { file: "test/cli/volume-node-removal.test.ts", title: "old copy of data on a removed node" },
+  },
 ];
