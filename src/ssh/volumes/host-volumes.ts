@@ -115,6 +115,15 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   const ownerClusterId = (await listVolumes(shell)).get(volume);
   if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
   await checkHasNoMount(shell, volume);
+  await checkHasNoContainer(shell, volume);
+  const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
+  if (exitCode === 0) return true;
+  // A container may have started since the first check.
+  await checkHasNoContainer(shell, volume);
+  throw new DavitError("unavailable", lastLine(stderr));
+}
+
+async function checkHasNoContainer(shell: HostCommands, volume: string): Promise<void> {
   const users = (await listContainers(shell)).filter((container) => hasMounted(container, volume));
   if (users.length > 0)
     throw new DavitError(
@@ -122,9 +131,6 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
       `container ${users.map(({ name }) => name).join(", ")} uses it`,
       { hint: "remove that container" },
     );
-  const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
-  if (exitCode === 0) return true;
-  throw new DavitError("unavailable", lastLine(stderr));
 }
 
 /** `mounts` has the names of volumes and the paths of bind mounts. */

@@ -176,7 +176,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a prune by name waits for an unmanaged container, and deletes its later writes",
-    in: "deleteVolume",
+    in: "checkHasNoContainer",
     find: '? "in_use" : "conflict"',
     replace: '? "in_use" : "in_use"',
     test: {

@@ -118,3 +118,15 @@ test.each([
     expect([result, volumes.size]).toEqual(isDeleted ? [true, 0] : [expect.stringContaining("is mounted at"), 1]);
   },
 );
+
+test("a user's container that starts just before a deletion is reported as a conflict", async () => {
+  const holders: Record<string, string> = {};
+  const engine = engineOf(new Map([["data", "ours"]]), holders);
+  const exec: HostCommands["exec"] = (argv) => {
+    if (argv.includes("rm")) holders["data"] = "own";
+    return engine.exec(argv);
+  };
+  await expect(deleteVolume({ ...engine, exec }, { ...DELETE_REQUEST, wasUsed: true })).rejects.toMatchObject({
+    code: "conflict",
+  });
+});
