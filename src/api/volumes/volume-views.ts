@@ -36,6 +36,7 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { answerWithin } from "../answer-within.ts";
 import { toIsoTime, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
+import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
@@ -86,8 +87,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
             ...optionalField("isKeptCopy", volume.isKeptAfterDataLoss),
           },
         }),
-    ...(volume.expiresAtMs !== undefined &&
-      volume.predatesPreview !== true && { expiresAt: toIsoTime(volume.expiresAtMs) }),
+    ...(expiresWithPreview(volume) && { expiresAt: toIsoTime(volume.expiresAtMs) }),
     ...(mayHaveUnknownServices(state, volume) && { mayHaveUnknownServices: true as const }),
     ...dataStateFields(state, volume),
     ...optionalField("replacedData", replacedDataView(state, volume)),

@@ -20,6 +20,7 @@ import {
 import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
 import { formerServicesOf, mountsVolume } from "../volumes/volume-users.ts";
+import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 
 /**
  * Creates or updates a volume. If no stack owns the volume, `configuredByStack` is the stack that manages its settings for
@@ -235,7 +236,7 @@ export function describeKeptVolumes(
 export function describeVolumesOfOtherPreviews({ state, stack }: DeployContext): readonly string[] {
   const services = [...state.service.values()].filter((service) => service.stack === stack);
   return [...state.volume.values()]
-    .filter((volume) => volume.expiresAtMs !== undefined && volume.predatesPreview !== true && volume.stack !== stack)
+    .filter((volume) => expiresWithPreview(volume) && volume.stack !== stack)
     .filter((volume) => services.some((service) => mountsVolume(state, service, volume)))
     .map(
       ({ name, stack: preview = "" }) =>

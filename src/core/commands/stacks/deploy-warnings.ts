@@ -18,6 +18,7 @@ import { isActiveToken } from "../tokens.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../volumes/volume-users.ts";
+import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 
 /**
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
@@ -31,8 +32,8 @@ export function deployWarnings(state: State, spec: StackSpec): readonly string[]
   );
   return [
     ...orphanedVolumes.map(
-      ({ name, expiresAtMs, predatesPreview }) =>
-        `volume ${name} is no longer in the stack; its data stays${expiresAtMs === undefined || predatesPreview === true ? "" : " until the preview expires"}`,
+      (volume) =>
+        `volume ${volume.name} is no longer in the stack; its data stays${expiresWithPreview(volume) ? " until the preview expires" : ""}`,
     ),
     ...volumeReplicaWarnings(state, spec),
     ...serviceWarnings(state, spec.services),

@@ -28,6 +28,7 @@ import { putPin, repin } from "./node-data.ts";
 import { switchData } from "./volumes.ts";
 import { nodeName, volumeExists } from "./volume-deletions.ts";
 import { volumesToSwitch } from "./volume-groups.ts";
+import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 
 export type WorldOf = (state: State) => World;
 
@@ -230,7 +231,7 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const hasChangedNode = switched.some(({ id }) => id === volume.id);
   const label = from === undefined && !hasChangedNode ? "its previous data" : `the old copy on ${nodeName(state, to)}`;
   const hasPreviousData = replacedNodeId !== to && state.volumePin.get(volume.id)?.isMissing !== true;
-  const expires = volume.expiresAtMs !== undefined && volume.predatesPreview !== true;
+  const expires = expiresWithPreview(volume);
   const until = `until ${expires ? "the preview expires or " : ""}you run davit volume prune`;
   const notes = [
     ...(hasChangedNode && hasPreviousData
