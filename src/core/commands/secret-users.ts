@@ -13,9 +13,11 @@ export function servicesUsingSecret(state: State, name: string): readonly Servic
 }
 
 /**
- * Returns the stack that owns a secret. Returns undefined if the secret is shared, or if its stack no longer uses it.
+ * Returns the stack that owns a secret. Returns undefined if the secret is shared, or if it came from the Compose file
+ * of a stack that no longer uses it.
  */
-export function ownerOfSecret(state: State, { name, stack }: Secret): string | undefined {
+export function ownerOfSecret(state: State, { name, stack, isCreatedByCommand }: Secret): string | undefined {
+  if (isCreatedByCommand === true) return stack;
   return servicesUsingSecret(state, name).some((service) => service.stack === stack) ? stack : undefined;
 }
 

@@ -40,7 +40,10 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: s
       throwIfInvalid(`create secret ${name}`, nameTakenErrors(state, existing));
     if (existing !== undefined && stack === undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
-        hint: "change the file, variable or command that the Compose file reads it from, and deploy the stack; or choose another name",
+        hint:
+          existing.isCreatedByCommand === true
+            ? `to change its value: davit secret create --stack ${existing.stack} --replace ${name}; or choose another name`
+            : "change the file, variable or command that the Compose file reads it from, and deploy the stack; or choose another name",
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {

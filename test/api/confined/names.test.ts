@@ -253,6 +253,21 @@ describe("names", () => {
     await deploy(ci, spec);
   });
 
+  test("a secret that was created for a stack stays the stack's while no service uses it", async () => {
+    const { ci, client } = await setUp();
+    const data = btoa("a password");
+    await ci("POST /v1/stacks/{name}/secrets", { name: "ci", body: { name: "ci_key", data } });
+    const sharing = await refusal(client("PUT /v1/secrets/{name}", { name: "ci_key", body: { data, replace: true } }));
+    expect(sharing.hint).toContain("davit secret create --stack ci --replace ci_key");
+    const other = stack({ secrets: ["key"] }, { secrets: { key: { name: "ci_key", external: true } } }, "other");
+    const takeover = client("PUT /v1/stacks/{name}", {
+      name: "other",
+      body: { ...other, secrets: [{ name: "ci_key", data }] },
+    });
+    expect((await refusal(takeover)).message).toContain("belongs to stack ci");
+    expect(await ci("GET /v1/secrets")).toMatchObject([{ name: "ci_key", stack: "ci" }]);
+  });
+
   test("Docker Hub's host in front of another registry's image does not make it a public image", async () => {
     const { ci } = await setUp();
     for (const host of ["docker.io", "index.docker.io", "docker.io/docker.io"])
