@@ -79,6 +79,29 @@ describe("earlier attempts and versions", () => {
     ]);
   });
 
+  test("a search that takes long says that it still runs, and one that has ended does not", async () => {
+    const { client } = await cluster();
+    const answer = Promise.withResolvers<void>();
+    const serviceLogs: typeof client.serviceLogs = async function* (...args) {
+      await answer.promise;
+      yield* client.serviceLogs(...args);
+    };
+    const slowClient = Object.assign(client.bind(undefined), client, { serviceLogs });
+    const [slow, quick] = [new Harness({ client: slowClient }), new Harness({ client })];
+    const search = slow.run("service", "logs", "shop_web", "--grep", "cause-1");
+    await until(() => slow.canInterrupt);
+    slow.elapse(10_000);
+    answer.resolve();
+    await search;
+    expect([slow.stdout, slow.stderr]).toEqual([
+      expect.stringContaining("FATAL cause-1"),
+      expect.stringContaining("still searching"),
+    ]);
+    await quick.run("service", "logs", "shop_web", "--grep", "cause-1");
+    quick.elapse(10_000);
+    expect(quick.stderr).toBe("");
+  });
+
   test("without flags, `davit logs` shows a task's current and previous attempt", async () => {
     const { texts } = await cluster();
     expect(await texts("logs")).toEqual(["start 2", "FATAL cause-2", "start 3"]);

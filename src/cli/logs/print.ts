@@ -19,6 +19,9 @@ export type OpenLogStream = (
  */
 type LogOrigin = "container" | "proxy";
 
+/** A search that has not ended after this time says that it still runs. */
+const SLOW_SEARCH_MS = 10_000;
+
 /** Prints log lines until the stream ends or the user presses Ctrl-C. */
 export async function printLogs(
   context: CliContext,
@@ -30,6 +33,7 @@ export async function printLogs(
   const client = await context.client();
   const abort = new AbortController();
   const removeInterruptListener = context.onInterrupt(() => abort.abort());
+  const cancelNote = noteSlowSearch(context, query);
   try {
     let hasLines = false;
     for await (const message of await openStream(client, query, abort.signal)) {
@@ -42,8 +46,17 @@ export async function printLogs(
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
+    cancelNote();
     removeInterruptListener();
   }
+}
+
+/** Returns the function that cancels the note. With `follow`, the command does not end, so its duration means nothing. */
+function noteSlowSearch(context: CliContext, { grep, follow }: LogQuery): () => void {
+  if (grep === undefined || follow === true) return () => undefined;
+  return context.setTimer(SLOW_SEARCH_MS, () =>
+    printInfo(context, "davit: the nodes are still searching; --since or a pattern with fewer * and + is faster"),
+  );
 }
 
 /** Describes the filter with its parsed times, so that users can see whether a wrong time caused the empty result. */
