@@ -218,7 +218,8 @@ function withoutCancellations({ runsToCancel: _runs, updatedAtMs: _at, index: _i
  */
 function withVersion(before: State, after: State, violation: Violation, hasFile: boolean): Violation {
   const service = [...after.service.values()].find(({ name }) => name === violation.where);
-  if (service === undefined || violation.isInEarlierVersion === true) return violation;
+  if (service === undefined || violation.isInEarlierVersion === true || violation.isInOneOffContainer === true)
+    return violation;
   const { id, name, version } = service;
   if (before.service.get(id)?.version === version)
     return hasFile ? { ...violation, what: `in its deployed version ${version} ${violation.what}` } : violation;

@@ -25,6 +25,8 @@ export type Violation = RequiredGrant & {
   readonly where: string;
   /** Set if the setting belongs to an earlier version of the service. */
   readonly isInEarlierVersion?: true;
+  /** Set if the setting belongs to a container of `davit run`, and so to no version of the service. */
+  readonly isInOneOffContainer?: true;
 };
 
 export function findMissingGrants(
@@ -156,7 +158,13 @@ export function stackViolations(state: State, scope: StackScope, before = state)
 /** A container of `davit run` may come from another file than the deployed service, and ends by itself. */
 function blameOneOffContainer(violation: Violation): Violation {
   const what = `has a container of davit run that ${violation.what}`;
-  return { ...violation, what, remedy: "wait until that container has ended", isOnlyRemedy: true };
+  return {
+    ...violation,
+    what,
+    remedy: "wait until that container has ended",
+    isOnlyRemedy: true,
+    isInOneOffContainer: true,
+  };
 }
 
 function describeEarlierVersion(before: State, after: State, { serviceId, version }: ServiceVersion): string {

@@ -250,13 +250,19 @@ test("errors hide the name of a service without a stack that uses the token's se
 
 test("while an admin's `davit run` has a setting without a grant, the token is told to wait", async () => {
   const { ci, backend } = await setUp();
+  await deploy(ci, stack({ hostname: "first" }));
   await deploy(ci, stack());
   await backend.mutate(
     createOneOffFromTemplate({ stack: stack({ dns: ["10.0.0.53"] }), secrets: [] }, { tty: false, env: {} }),
   );
-  expect(await forbidden(ci("POST /v1/services/{ref}/restart", X))).toMatch(
-    /container of davit run.*\nwait until that container has ended$/s,
-  );
+  for (const act of [
+    () => ci("POST /v1/services/{ref}/restart", X),
+    () => ci("POST /v1/services/{ref}/rollback", { ...X, body: {} }),
+    () => deploy(ci, stack({ deploy: { replicas: 2 } })),
+  ])
+    expect(await forbidden(act())).toMatch(
+      /and ci_x has a container of davit run.*\nwait until that container has ended$/s,
+    );
 });
 
 test("a single service of another stack gets a confined stack's volume only if it calls that external", async () => {
