@@ -43,7 +43,11 @@ export function deployOneService(
     const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec);
     // A client builds an update from the current specification, so only a new service is entirely the caller's own.
     if (existing === undefined) context.noteSupplied?.({ services: [request.spec], volumes: [] });
-    context.authorizeStack?.({ name: stack, services: [withImage], volumes: newVolumes, networks: [] }, []);
+    // An existing volume is only used, like an external one. `checkVolume` would tell whether its options were guessed.
+    const volumes = (request.volumes ?? []).map((one) =>
+      findVolume(state, one.name) ? { ...one, external: true } : one,
+    );
+    context.authorizeStack?.({ name: stack, services: [withImage], volumes, networks: [] }, []);
     checkIdentity(state, request.spec, existing);
     checkStartable(state, `deploy ${request.spec.name}`, [request.spec]);
     checkStoredFolders(state, { name: stack, services: [request.spec] });

@@ -280,6 +280,22 @@ test("a single service of another stack gets a confined stack's volume only if i
   await create({ name: "ci_eu_d", external: true });
 });
 
+test("a single service cannot test a guess of the driver options of another stack's volume", async () => {
+  const serving = await setUp();
+  const { ci, client } = serving;
+  await deploy(client, withVolume({ driver_opts: { o: "password=right" } }, "blog"));
+  await deploy(ci, withVolume({}));
+  await grant(serving, "ci", "volume-driver=local");
+  const create = (name: string, o: string) => {
+    const { volumes } = withVolume({ name, driver_opts: { o } });
+    const [service = expect.fail("no service")] = stack().services;
+    return ci("POST /v1/services", { body: { spec: { ...service, name: "ci_y" }, volumes } });
+  };
+  const wrong = await forbidden(create("blog_d", "password=wrong"));
+  expect(await forbidden(create("blog_d", "password=right"))).toBe(wrong);
+  expect((await refusal(create("ci_d", "size=1m"))).message).toContain("options of a volume cannot change");
+});
+
 test("a token's pattern reserves only names that its stacks could have, and only until it is revoked", async () => {
   const serving = await setUp();
   await confinedTo(serving, "ci_pr*");
