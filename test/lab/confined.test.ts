@@ -117,6 +117,29 @@ test("a task is refused if a Docker volume with its volume's name already exists
   expect(await lab.on("n1", "docker ps --all --quiet --filter volume=shop_left")).toBe("");
 });
 
+test("a confined token reads no later contents of a shared config, also after a rollback to an admin's version", async () => {
+  const services = { site: { image: `${lab.registry}/web:v1`, configs: ["site"] } };
+  const fileOf = (name: string, content: string) => JSON.stringify({ name, services, configs: { site: { content } } });
+  const putShared = (content: string, header: string) =>
+    lab.on(
+      "n1",
+      `curl -fsS --unix-socket /var/lib/davit-coordinator/davit.sock -X PUT ${header} --json '{"data":"${btoa(content)}"}' http://davit/v1/configs/site`,
+    );
+  await putShared("first", "");
+  for (const name of ["shop", "docs"]) {
+    writeFileSync(`${lab.rootOf("n1")}/root/site.yaml`, fileOf(name, "first"));
+    await lab.on("n1", "davit deploy --file /root/site.yaml site");
+  }
+  writeFileSync(join(home, "site.yaml"), fileOf("shop", "own"));
+  await must("deploy", "--file", "site.yaml", "site");
+  await must("service", "rollback", "shop_site");
+  expect(JSON.parse(await putShared("later", "-H 'If-Match: \"1\"'"))).toMatchObject({ services: ["docs_site"] });
+  await must("service", "restart", "shop_site");
+  expect(await must("service", "exec", "shop_site", "cat", "/site")).toBe("first");
+  await lab.on("n1", "davit stack rm docs");
+  await must("service", "rm", "shop_site");
+});
+
 test("what a confined token has deployed after a backup gets no bind mount after the restore", async () => {
   await lab.on("n1", `davit backup /root/b.tgz && docker pull ${lab.registry}/web:v1`);
   await lab.on("n1", `docker tag ${lab.registry}/web:v1 own:1 && docker save -o /root/own.tar own:1`);
