@@ -50,6 +50,17 @@ test("a program joins its holder's network in the sandbox, and its variables are
   expect(command.join(" ")).not.toContain("hidden");
 });
 
+test("only the program of a confined stack loses sight of other cgroups and of the node's interfaces", () => {
+  const settingsOf = (unit: Partial<ProgramUnit>) => programCommand({ ...UNIT, ...unit }).join("\n");
+  const confined = settingsOf({ isConfined: true });
+  expect(confined).toContain("TemporaryFileSystem=/sys/fs/cgroup:ro");
+  expect(confined).toContain(`BindReadOnlyPaths=-/sys/fs/cgroup/system.slice/${unitNames(ID).slice}`);
+  expect(confined).toContain("InaccessiblePaths=-+/sys/class/net");
+  expect(settingsOf({ isConfined: true, container: { ...container, networkMode: "host" } })).not.toContain("class/net");
+  expect(settingsOf({})).toContain("ProtectControlGroups=yes");
+  expect(settingsOf({})).not.toContain("/sys/");
+});
+
 test("a privileged program on the host's network has its chosen user and no sandbox", () => {
   const command = programCommand({ ...UNIT, container: { ...UNSANDBOXED, user: "web:www", networkMode: "host" } });
   expect(command).toEqual(expect.arrayContaining(["--property=User=web", "--property=Group=www"]));

@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { connectTo, parseHosts } from "../../src/cli/connect.ts";
 import { BINARY, cleanLab, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { type CommandResult, runOrThrow, runCommand } from "./run-command.ts";
@@ -138,6 +139,29 @@ test("a confined token reads no later contents of a shared config, also after a 
   expect(await must("service", "exec", "shop_site", "cat", "/site")).toBe("first");
   await lab.on("n1", "davit stack rm docs");
   await must("service", "rm", "shop_site");
+});
+
+test("a confined stack's program reads its own limits, but not the usage of other tasks", async () => {
+  const deploy = { resources: { limits: { memory: "64M" } } };
+  const services = { tool: { "x-davit": { program: true }, command: ["sleep", "600"], deploy } };
+  writeFileSync(join(home, "tool.yaml"), JSON.stringify({ name: "shop", services }));
+  await lab.on("n1", "davit grant add shop program");
+  await must("deploy", "--file", "tool.yaml", "tool");
+  const inProgram = (script: string) => must("service", "exec", "shop_tool", "--", "sh", "-c", script);
+  const files = (await inProgram("find /sys -name cgroup.procs -o -name rx_bytes 2>/dev/null; true"))
+    .trim()
+    .split("\n");
+  expect(files.filter((path) => !path.includes("/system-davitprogram_"))).toEqual([]);
+  const limits = "find /sys/fs/cgroup -path '*.slice/memory.max' -o -path '*.slice/memory.limit_in_bytes' | xargs cat";
+  expect(await inProgram(limits)).toBe(`${64 * 2 ** 20}\n`);
+  await must("service", "rm", "shop_tool");
+});
+
+test("more requests at once than sshd allows sessions wait their turn", async () => {
+  const env = { HOME: home, DAVIT_TOKEN: token };
+  const client = await connectTo(parseHosts(`ssh+token://deploy@${lab.ip("n1")}`, env), env);
+  const answers = await Promise.all(Array.from({ length: 14 }, () => client("GET /v1/stacks")));
+  expect(answers).toMatchObject(Array(14).fill([{ name: "shop" }]));
 });
 
 test("what a confined token has deployed after a backup gets no bind mount after the restore", async () => {

@@ -15,6 +15,7 @@ type Records = {
     readonly resources: ResourceSpec;
     readonly hostPaths: HostPathsByTarget;
     readonly uid: number;
+    readonly isConfined?: true | undefined;
   };
   /** Written when the program's files are ready, before its supervisor starts. */
   readonly prepared: ProgramUnit;

@@ -89,13 +89,13 @@ export class SystemdDriver implements TaskDriver {
 
   async createContainer(request: ContainerRequest, hostPaths: HostPathsByTarget): Promise<string> {
     const { name, task } = request;
-    const { container, resources, stack = task.serviceName } = task;
+    const { container, resources, isConfined, stack = task.serviceName } = task;
     const folder = this.#folders.path(name);
     this.#creating.add(name);
     try {
       await this.#checkHost();
       const uid = await this.#userOf(container, stack);
-      await this.#folders.save(name, "task", { container, resources, hostPaths, uid });
+      await this.#folders.save(name, "task", { container, resources, hostPaths, uid, isConfined });
       for (const pipe of PIPE_NAMES)
         if (!this.#folders.has(name, pipe)) await this.#run(["mkfifo", "--mode=666", `${folder}/${pipe}`]);
       await giveEmptyVolumesToUser(this.#http, { ...container, user: String(uid) });
@@ -170,14 +170,14 @@ export class SystemdDriver implements TaskDriver {
   }
 
   async #prepareUnit(id: string, name: string, task: ProgramTask): Promise<ProgramUnit> {
-    const { container, uid } = task;
+    const { container, uid, isConfined } = task;
     const folder = this.#folders.path(name);
     const holder = (await this.#http.json(`/containers/${id}/json`, { description: `inspect ${name}` })) as HolderJson;
     const holderPid = holder.State.Pid;
     const ownBinds = bindsOf(task, holder);
     const targets = ownBinds.map(({ target }) => target);
     const hostBinds = isSandboxed(container) ? await createSandboxRoot(`${folder}/root`, targets) : [];
-    const unit = { id, name, folder, container, uid, holderPid, binds: [...hostBinds, ...ownBinds] };
+    const unit = { id, name, folder, container, uid, holderPid, isConfined, binds: [...hostBinds, ...ownBinds] };
     const files = {
       environment: renderEnvironment({ ...(isSandboxed(container) && { HOME: "/tmp" }), ...container.env }),
       command: programCommand(unit).join("\0"),

@@ -21,6 +21,8 @@ export type ProgramUnit = {
   readonly uid: number;
   readonly holderPid: number;
   readonly binds: readonly Bind[];
+  /** Set if the program's stack has a confined token. */
+  readonly isConfined?: true | undefined;
 };
 
 /** Each unit starts as this program, which then replaces itself with the command. */
@@ -37,7 +39,6 @@ const SANDBOX = [
   "PrivateIPC=yes",
   "TemporaryFileSystem=/dev/shm:mode=1777",
   "ProtectProc=invisible",
-  "ProtectControlGroups=yes",
   "ProtectKernelTunables=yes",
   "ProtectKernelLogs=yes",
   "RestrictNamespaces=yes",
@@ -47,6 +48,11 @@ const SANDBOX = [
   "SystemCallFilter=@system-service",
   "SystemCallErrorNumber=EPERM",
 ];
+
+/** The cgroup hierarchies with a program's limits: that of cgroup v2, then those of v1. */
+const CGROUP_HIERARCHIES = ["", "/memory", "/cpu", "/cpu,cpuacct", "/pids"].map((name) => `/sys/fs/cgroup${name}`);
+/** These list the node's interfaces, and so the traffic of each container. With "+" a path is in the sandbox. */
+const HOST_INTERFACES = "InaccessiblePaths=-+/sys/class/net -+/sys/devices/virtual/net";
 
 /** Through these sockets glibc would ask the host's resolver, which does not know the task's networks. */
 const HOST_RESOLVERS = "InaccessiblePaths=-/run/systemd/resolve/io.systemd.Resolve -/run/nscd";
@@ -172,12 +178,23 @@ function sharedSettings(unit: ProgramUnit, request: Pick<ExecRequest, "user" | "
     `WorkingDirectory=${request.workingDir ?? container.workingDir ?? (hasFiles ? PROGRAM_FOLDER : "/")}`,
     ...(container.networkMode === "host" ? [] : [`NetworkNamespacePath=/proc/${holderPid}/ns/net`]),
     ...(isSandboxed(container)
-      ? [...SANDBOX, `User=${uid}`, `RootDirectory=${folder}/root`]
+      ? [...SANDBOX, ...sysfsSettings(unit), `User=${uid}`, `RootDirectory=${folder}/root`]
       : [`User=${user}`, ...(group === undefined ? [] : [`Group=${group}`]), HOST_RESOLVERS]),
     ...(container.runtime.ulimits ?? []).map(
       ({ name, soft, hard }) => `Limit${name.toUpperCase()}=${limit(soft)}:${limit(hard)}`,
     ),
     ...binds.map(({ source, target, readOnly }) => `Bind${readOnly ? "ReadOnly" : ""}Paths=${source}:${target}`),
+  ];
+}
+
+/** Hides the usage of other tasks from a confined stack. Its own cgroups stay, because runtimes read their limits there. */
+function sysfsSettings({ id, container, isConfined }: ProgramUnit): readonly string[] {
+  if (isConfined !== true) return ["ProtectControlGroups=yes"];
+  // Together with ProtectControlGroups, systemd would leave out the empty file system at the same path.
+  return [
+    "TemporaryFileSystem=/sys/fs/cgroup:ro",
+    ...CGROUP_HIERARCHIES.map((path) => `BindReadOnlyPaths=-${path}/system.slice/${unitNames(id).slice}`),
+    ...(container.networkMode === "host" ? [] : [HOST_INTERFACES]),
   ];
 }
 
