@@ -9,6 +9,7 @@ import { execStream } from "./dial.ts";
 import { RELAY_COMMAND, RELAY_GREETING } from "./paths.ts";
 import { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
+import { waitingForFreeSession } from "./session-limit.ts";
 import { connectAsUser, openRootShell } from "./bootstrap/user-connection.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -45,7 +46,7 @@ export async function openRelay(
   environment: Environment,
 ): Promise<{ readonly dial: () => Promise<Duplex>; readonly closed: Promise<string> }> {
   const connection = await connectTo(target, environment);
-  const dial = (): Promise<Duplex> =>
+  const open = (): Promise<Duplex> =>
     new Promise((resolve, reject) => {
       execStream(connection, RELAY_COMMAND, RELAY_COMMAND, (channel) => {
         channel.stderr.on("data", (text: Buffer) => void (text.includes(RELAY_GREETING) && resolve(channel)));
@@ -55,7 +56,7 @@ export async function openRelay(
         channel.once("exit", (code: number | null) => void (code === 0 && channel.resume()));
       }).catch(reject);
     });
-  return { dial, closed: connection.closed };
+  return { dial: waitingForFreeSession(open), closed: connection.closed };
 }
 
 async function connectTo(target: string, environment: Environment): Promise<Connection> {
