@@ -4,6 +4,8 @@
 import { confinementOfScopes } from "../auth/roles.ts";
 import type { ImageView } from "../contract/images.ts";
 import type * as contract from "../contract/images.ts";
+import { validateStackName } from "../core/commands/checks/check-spec.ts";
+import { throwIfInvalid } from "../core/commands/checks/validation-error.ts";
 import { addImage, imageUserFinder, removeImage } from "../core/commands/images.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
@@ -81,6 +83,7 @@ function requirePushAccess(deps: ApiDependencies, actor: Actor, stack: string | 
       hint: imageStackHint(pattern),
     });
   requireStackAccess(deps, actor, "image.push", stack, imageStackHint);
+  throwIfInvalid("push the image", validateStackName(stack));
 }
 
 function imageStackHint(pattern: string): string {

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { addImage } from "../../../src/core/commands/images.ts";
 import { confine } from "../../../src/core/confinement/confine.ts";
-import { deploy } from "../serving.ts";
-import { forbidden, grant, setUp, stack } from "./set-up.ts";
+import { deploy, refusal } from "../serving.ts";
+import { confinedTo, forbidden, grant, setUp, stack } from "./set-up.ts";
 
 const CONTENT = { config: { digest: `sha256:${"1".repeat(64)}`, sizeBytes: 1 }, layers: [], platform: "linux/amd64" };
 const push = (name: string, stackName: string) => addImage({ name, stack: stackName }, CONTENT);
@@ -50,7 +50,15 @@ test("a confined token's push does not block the image that Docker Hub has under
   backend.registry = new Map([["app:1", `sha256:${"2".repeat(64)}`]]);
   await backend.mutate(PUSH_BY_OTHER_TOKEN);
   await deploy(ci, stack({ image: "app:1" }));
-  expect(await forbidden(deploy(ci, stack({ image: "app:1", pull_policy: "never" })))).toContain("has no digest");
+  expect(await forbidden(deploy(ci, stack({ image: "app:1", pull_policy: "never" })))).toMatch(
+    /has no digest.*davit image push --stack ci /s,
+  );
+});
+
+test("an image cannot be pushed for a name that no stack can have", async () => {
+  const { ci } = await confinedTo(await setUp(), "pr*");
+  const upload = ci("POST /v1/image-uploads", { body: { digests: [CONTENT.config.digest], stack: "pr/Branch" } });
+  expect((await refusal(upload)).message).toContain("is not a valid stack name");
 });
 
 test("a stack can use its own image, although another stack has one of the same name", async () => {
