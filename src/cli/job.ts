@@ -250,7 +250,10 @@ const jobResume = buildCommand<Readonly<Record<never, never>>, [string], CliCont
   async func(_flags, ref) {
     const client = await this.client();
     const job = await client("POST /v1/jobs/{ref}/resume", { ref });
-    printResult(this, `${job.name} runs again as scheduled`);
+    const outcome = job.stopped
+      ? `is not suspended, but stays stopped: davit start ${job.name} lets it run`
+      : "runs again as scheduled";
+    printResult(this, `${job.name} ${outcome}`);
   },
 });
 

@@ -90,6 +90,13 @@ describe("davit job", () => {
     expect(cli.stdout).toContain("shop_backup runs again as scheduled");
   });
 
+  test("`job resume` of a stopped job says that it must be started too", async () => {
+    const { cli, client } = await shop();
+    await client("POST /v1/services/{ref}/stop", { ref: "shop_backup" });
+    await cli.run("job", "resume", "shop_backup");
+    expect(cli.stdout).toMatch(/^shop_backup is not suspended, but stays stopped: davit start shop_backup/);
+  });
+
   test("job commands reject an unknown job and an invalid or unknown run number, with a hint", async () => {
     const { cli } = await shop();
     expect(await cli.run("job", "run", "nothing")).toBe(3);

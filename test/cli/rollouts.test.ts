@@ -64,6 +64,8 @@ describe("paused rollouts", () => {
     const { backend, cli } = await deployWeb(CANARY);
     await cli.run("service", "update", "shop_web", "--image", "web:v2", "--detach");
     backend.run(5_000);
+    expect(await cli.run("rollout", "resume", "shop_web")).toBe(4);
+    expect(cli.stderr).toMatch(/not paused, but on trial\n.*davit rollout promote shop_web/);
     expect(await cli.run("rollout", "pause", "shop_web")).toBe(0);
     expect(cli.stdout).toContain("paused the rollout of shop_web; davit rollout resume shop_web continues it");
     backend.run(5_000);

@@ -42,7 +42,7 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
         "resume",
         service,
         `it is not paused, but ${formatState(rollout)}`,
-        historyHint(service),
+        rollout.state === "trial" ? `to go on: davit rollout promote ${service.name}` : historyHint(service),
       );
     const resumes = (service.rolloutRequest?.resumes ?? 0) + 1;
     return saveRolloutRequest(service, { paused: false, resumes }, "service.rollout_resumed", nowMs);
@@ -183,5 +183,5 @@ function resumeOrAbortHint({ name }: Service): string {
 
 /** Formats a rollout's state for messages. */
 function formatState({ state }: Rollout): string {
-  return state.replaceAll("_", " ");
+  return state === "trial" ? "on trial" : state.replaceAll("_", " ");
 }

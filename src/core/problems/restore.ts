@@ -89,7 +89,7 @@ export function describeUndetectableChanges({ isTakeover, uncheckedServices, unc
   if (isTakeover === true)
     return "if the other coordinator had been working alone, this one lacks the changes of that time. A token that was revoked then is valid again";
   return [
-    "davit cannot know of later changes to tokens (a revoked token is valid again), certificates, registry logins, notifications and the settings of nodes, nor of secrets and pushed images that no node has",
+    "davit cannot know of later changes to tokens (a revoked token is valid again), grants, limits, certificates, registry logins, notifications and the settings of nodes, nor of secrets and pushed images that no node has",
     ...(uncheckedServices.length === 0
       ? []
       : [
