@@ -236,7 +236,7 @@ describe("commands that change the cluster", () => {
     await until(() => cli.canInterrupt);
     cli.interrupt();
     expect(await done).toBe(130);
-    expect(cli.stderr).toContain("the drain continues in the background");
+    expect(cli.stderr).toMatch(/the drain continues in the background.*--deadline/);
   });
 
   test("`node rm` does not wait for a task that has completed", async () => {
