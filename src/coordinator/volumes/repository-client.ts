@@ -55,6 +55,8 @@ export type BackupTarget = {
   readonly failedBackups?: FailedBackups;
   /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
   readonly hasOldAgent?: boolean;
+  /** True if a confined token may know the repository's password. */
+  readonly hasPasswordOfToken?: boolean;
   /** Aborting this signal ends the running operation, and keeps further ones from starting. */
   readonly signal?: AbortSignal;
 };
@@ -159,8 +161,9 @@ function deletedFolderReason(path: string): string | undefined {
 }
 
 export function repositoryAccessOf(target: BackupTarget): RepositoryAccess {
-  const { volumeId, sourceVolumeName: label, secrets } = target;
-  return { volumeId, label, secrets, location: locationOf(target) };
+  const { volumeId, sourceVolumeName: label, secrets, repository, hasPasswordOfToken } = target;
+  const isUntrusted = hasPasswordOfToken === true && (repository.kind === "s3" || repository.kind === "sftp");
+  return { volumeId, label, secrets, location: locationOf(target), ...(isUntrusted && { isUntrusted }) };
 }
 
 function locationOf({ node, sourceVolumeName, repository, repositoryNode = node }: BackupTarget): RepositoryLocation {

@@ -13,6 +13,7 @@ import {
   PASSWORD_SECRET,
 } from "../../core/commands/volumes/backup-secrets.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
+import { hasConfinedWriter } from "../../core/facts/confined-stacks.ts";
 import {
   outdatedNodeOf,
   readableRepositoryCandidates,
@@ -465,6 +466,8 @@ export class VolumeBackupController extends Controller {
       sftpNode: sftpNodeOf(state, repository),
       failedBackups: failedBackupsOf(state, source.volume),
       hasOldAgent: outdatedNodeOf(state, location) !== undefined,
+      hasPasswordOfToken:
+        source.password !== PASSWORD_SECRET && hasConfinedWriter(state, state.volume.get(volumeId)?.stack),
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
     };
   }

@@ -28,6 +28,8 @@ export type RepositoryAccess = {
   readonly label: string;
   /** The environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
+  /** Set if the owner of a confined token may be able to write the repository directly. */
+  readonly isUntrusted?: boolean;
 };
 
 /** The commands that run before and after a backup, in a running container that mounts the volume. */

@@ -154,6 +154,18 @@ describe("a copy", () => {
     expect(contentsOf(to, COPYING)).toBe(contentsOf(from, DATA));
   });
 
+  test("a folder that becomes a link after the files were listed does not bring the node's files into the copy", async () => {
+    from.sh("mkdir -p outside; echo foreign > outside/large");
+    from.beforeOperation = (name) => {
+      if (name === "sendFiles") write(`rm -r a; ln -s ${from.root}/outside a`);
+    };
+    await copy();
+    expect(to.sh(`grep -rl foreign ${INCOMING} || true`)).toBe("");
+    from.beforeOperation = () => undefined;
+    await copy(true);
+    expect(contentsOf(to, INCOMING)).toBe(contentsOf(from, DATA));
+  });
+
   test("the copy of an empty volume is created, and has the same permissions as the volume's folder", async () => {
     write("rm -r a small; chmod 750 .");
     await sync();

@@ -17,7 +17,7 @@ import { localHosts, type LocalNode } from "./local-hosts.ts";
 export function localRestic(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): ResticClient {
   const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
   const handlers = createBackupOperations((argv, options) =>
-    runCaptured(argv, { ...options, env: { ...options?.env, PATH } }),
+    runCaptured(argv, { ...options, untrustedFolders: [], env: { ...options?.env, PATH } }),
   );
   const context = localContext(host, users, driverOpts);
   const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>

@@ -215,6 +215,57 @@ test("when an accidentally removed stack is redeployed, its backups on SFTP and 
   await coordinator.must(["stack", "rm", "far", "--volumes"]);
 }, 400_000);
 
+test.each(["/usr/bin/restic", "/usr/local/bin/restic"])(
+  "with %s, a snapshot whose folder is a link to another volume is refused, and changes neither volume",
+  async (restic) => {
+    const { coordinator } = cluster;
+    const backup = { repository: "/srv/forged", password: "repository" };
+    const placement = { constraints: [`node.hostname == ${home}`] };
+    const app = { image: stack.image("v1"), volumes: ["a:/a"], stop_grace_period: "0s", deploy: { placement } };
+    const stdin = JSON.stringify({ services: { app }, volumes: { a: { "x-davit": { backup } } } });
+    const inside = (script: string) => coordinator.must(["service", "exec", "forged_app", "--", "sh", "-c", script]);
+    await lab.on(home, "rm -rf /usr/local/bin/restic /srv/forged");
+    if (restic.includes("local")) await lab.copy(await condaProgram("restic"), home, restic);
+    await coordinator.must(["deploy", "-f", "-", "--name", "forged"], { stdin });
+    await inside("echo own > /a/file; ln -s /etc /a/link");
+    await coordinator.must(["volume", "backup", "forged_a"]);
+    const [sound] = await coordinator.json<readonly { readonly id: string }[]>(["volume", "snapshots", "forged_a"]);
+    const output = await lab.on(
+      home,
+      `cd $(mktemp -d); ln -s ${DATA} _data; RESTIC_PASSWORD=${PASSWORD} ${restic} -r /srv/forged/forged_a backup --host forged_a _data`,
+    );
+    const forged = /snapshot (\w+) saved/.exec(output)?.[1] ?? expect.fail(output);
+    const restore = await coordinator.cli(["volume", "restore", "forged_a", "--snapshot", forged, "--yes"]);
+    expect(restore.stderr).toContain("its files are not in a folder _data");
+    expect(await lab.on(home, `ls ${DATA}`)).toContain("large");
+    expect(await inside("cat /a/file")).toBe("own");
+    await coordinator.must(["volume", "restore", "forged_a", "--snapshot", sound?.id ?? "", "--yes"]);
+    expect(await inside("cat /a/file; stat -c %N /a/link")).toMatch(/^own\n.*-> '\/etc'$/);
+    await coordinator.must(["stack", "rm", "forged", "--volumes"]);
+  },
+  400_000,
+);
+
+test("for a confined stack's own password, restic has no cache, and can follow no link in the volume", async () => {
+  const { coordinator } = cluster;
+  const backup = { repository: `sftp:ann@${lab.ip(other)}:/home/ann`, ssh_key: "ann_key", password: "repository" };
+  const placement = { constraints: [`node.hostname == ${home}`] };
+  const app = { image: stack.image("v1"), volumes: ["a:/a"], stop_grace_period: "0s", deploy: { placement } };
+  const stdin = JSON.stringify({ services: { app }, volumes: { a: { "x-davit": { backup } } } });
+  await coordinator.must(["deploy", "-f", "-", "--name", "guest"], { stdin });
+  await coordinator.must(["token", "create", "guest", "--stack", "guest", "--confined"]);
+  await coordinator.must(["service", "exec", "guest_app", "--", "sh", "-c", "echo 1 > /a/file; ln -s /etc /a/link"]);
+  const wrapper = 'echo "$*: $(cat _data/link/hostname 2>&1)" >> /tmp/calls; exec /usr/bin/restic "$@"';
+  await lab.on(
+    home,
+    `cd /usr/local/bin; mv restic restic.new; ${quoteArgv(["printf", "%s\\n", "#!/bin/sh", wrapper])} > restic; chmod +x restic`,
+  );
+  await coordinator.must(["volume", "backup", "guest_a"]);
+  await lab.on(home, "mv /usr/local/bin/restic.new /usr/local/bin/restic");
+  expect(await lab.on(home, "grep ' backup ' /tmp/calls")).toMatch(/--no-cache.*Too many levels of symbolic links$/);
+  await coordinator.must(["stack", "rm", "guest", "--volumes"]);
+}, 400_000);
+
 test("a backup to a folder in memory is refused if the SFTP server is a node", async () => {
   const backup = { repository: `sftp:ann@${lab.ip(other)}:/dev/shm/backups`, ssh_key: "ann_key" };
   const app = { image: stack.image("v1"), volumes: ["a:/a"], stop_grace_period: "0s" };

@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
+import { withoutLinksIn } from "./without-links.ts";
 
 /** Limits on the stored error output. They restrict memory use if a program complains about every file. */
 const MAX_ERROR_LINES = 20;
@@ -26,6 +27,8 @@ export type ProgramOptions = {
   /** Added to the default environment. */
   readonly env?: Readonly<Record<string, string>>;
   readonly cwd?: string;
+  /** Folders in which the program cannot follow symbolic links: see without-links.ts. */
+  readonly untrustedFolders?: readonly string[];
   /** The signal that ends the program on abort. Default: SIGKILL. */
   readonly killSignal?: NodeJS.Signals;
 };
@@ -54,7 +57,7 @@ export function observePrograms<Result>(observer: ProgramObserver | undefined, a
 export async function runProgram(argv: readonly string[], options: ProgramOptions = {}): Promise<ProgramResult> {
   const { signal, input, output, killSignal = "SIGKILL" } = options;
   signal?.throwIfAborted();
-  const child = spawnInGroup(argv, options);
+  const child = spawnInGroup(withoutLinksIn(options.untrustedFolders ?? [], argv), options);
   const notifyExit = child.pid === undefined ? undefined : observers.getStore()?.(child.pid);
   const failures: unknown[] = [];
   let hasExited = false;

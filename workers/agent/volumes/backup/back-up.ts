@@ -150,6 +150,7 @@ async function createSnapshot(
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
   const result = await restic.run(["backup", ...options, basename(path)], {
     cwd: dirname(path),
+    untrustedFolders: [path],
     onErrorLine: (line) => {
       const error = parseFileError(line);
       hasFileError ||= error !== undefined;

@@ -7,6 +7,8 @@ import { runProgram } from "../program.ts";
 export type RunOptions = {
   readonly env?: Readonly<Record<string, string>>;
   readonly cwd?: string;
+  /** Folders in which the program cannot follow symbolic links. */
+  readonly untrustedFolders?: readonly string[];
   /** Aborting it kills the program, and the call rejects. */
   readonly signal?: AbortSignal;
   /** The maximum number of characters to keep from the end of the standard output. With 0, it is not read. */

@@ -21,7 +21,7 @@ export type Restic = {
   readonly signal: AbortSignal;
   readonly run: (
     args: readonly string[],
-    options?: Pick<RunOptions, "cwd" | "onErrorLine" | "maxOutputChars">,
+    options?: Pick<RunOptions, "cwd" | "untrustedFolders" | "onErrorLine" | "maxOutputChars">,
   ) => Promise<RunResult>;
   /**
    * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.
@@ -53,7 +53,12 @@ export async function withRestic<Result>(
   try {
     const { wrapperArgv, env } = await provideSecrets(access, secretsDir);
     const common = [...wrapperArgv, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
-    const argv = [...common, ...repositoryArgs(host, session, secretsDir)];
+    // restic joins the repository's ID to the path of its cache without a check, so a forged ID could name any folder.
+    const argv = [
+      ...common,
+      ...(access.isUntrusted === true ? ["--no-cache"] : []),
+      ...repositoryArgs(host, session, secretsDir),
+    ];
     const run: Restic["run"] = (args, options) => host.run([...argv, ...args], { ...options, env, signal });
     const runOrThrow: Restic["runOrThrow"] = async (args) => {
       const result = await run(args);

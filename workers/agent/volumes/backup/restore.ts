@@ -26,6 +26,8 @@ import { walk } from "./walk.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;
+/** Matches restic's error for a snapshot in which the volume's folder is a link or a file. */
+const DATA_IS_NO_FOLDER = /error for \/_data: .*(file exists|is a directory|device or resource busy)/;
 const BLOCK_BYTES = 512;
 const MEBIBYTE = 1024 * 1024;
 
@@ -80,21 +82,16 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
   const flags = purpose === "verify" ? ["--verify"] : [];
   const parent = dirname(path);
   const expectedNames = await readdir(parent);
-  const result = await restic.run([
-    "restore",
-    id,
-    ...flags,
-    ...(supportsSparseFiles ? ["--sparse"] : []),
-    "--target",
-    parent,
-  ]);
-  // restic 0.12 exits with 0 even if it could not restore a file.
-  if (result.exitCode !== 0 || result.stderrTail.includes("ignoring error")) throw resticError(result);
-  if ((await readdir(parent)).some((name) => !expectedNames.includes(name)))
+  const args = ["restore", id, ...flags, ...(supportsSparseFiles ? ["--sparse"] : []), "--target", parent];
+  const result = await restic.run(args, { untrustedFolders: [parent, path] });
+  const hasOtherNames = (await readdir(parent)).some((name) => !expectedNames.includes(name));
+  if (hasOtherNames || DATA_IS_NO_FOLDER.test(result.stderrTail))
     throw new DavitError(
       "conflict",
       `${FOREIGN_SNAPSHOT_MESSAGE} ${id}: its files are not in a folder ${basename(path)}`,
     );
+  // restic 0.12 exits with 0 even if it could not restore a file.
+  if (result.exitCode !== 0 || result.stderrTail.includes("ignoring error")) throw resticError(result);
 }
 
 /**

@@ -1,7 +1,11 @@
 // Walks the files of a volume while programs may be changing them. Paths are bytes, because names need not be UTF-8.
 
-import type { Stats } from "node:fs";
-import { lstat, readdir } from "node:fs/promises";
+import { constants, type Stats } from "node:fs";
+import { lstat, open, readdir } from "node:fs/promises";
+
+const FOLDER_FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
+/** Linux's limit for a path. It also limits the number of folders that are open at once. */
+const MAX_PATH_BYTES = 4_096;
 
 export type WalkedEntry = {
   /** Relative to the root. Each character is one byte (latin1). */
@@ -26,12 +30,26 @@ export async function ignoreMissingFile<Result>(operation: Promise<Result>): Pro
 }
 
 /** Yields everything below `root`, sorted by name, each folder before its content. */
-export async function* walk(root: string, folder = "", latestParentCtimeMs = 0): AsyncGenerator<WalkedEntry> {
-  const names = (await ignoreMissingFile(readdir(fullPath(root, folder), { encoding: "buffer" }))) ?? [];
-  for (const path of names.map((name) => folder + Buffer.from(name).toString("latin1")).sort()) {
-    const stats = await ignoreMissingFile(lstat(fullPath(root, path)));
+export function walk(root: string): AsyncGenerator<WalkedEntry> {
+  return walkFolder(Buffer.from(`${root}/`), "", 0);
+}
+
+/**
+ * Reads a folder through its file descriptor. A program may replace a folder with a link at any time, and a whole path
+ * would then lead out of the volume.
+ */
+async function* walkFolder(location: Buffer, folder: string, latestParentCtimeMs: number): AsyncGenerator<WalkedEntry> {
+  if (folder.length > MAX_PATH_BYTES) throw new Error(`a path has more than ${MAX_PATH_BYTES} bytes`);
+  await using handle = await ignoreMissingFile(open(location, FOLDER_FLAGS));
+  if (handle === undefined) return;
+  const opened = `/proc/self/fd/${handle.fd}`;
+  const names = (await ignoreMissingFile(readdir(opened, { encoding: "buffer" }))) ?? [];
+  for (const name of names.map((bytes) => Buffer.from(bytes).toString("latin1")).sort()) {
+    const stats = await ignoreMissingFile(lstat(fullPath(opened, name)));
     if (stats === undefined) continue;
+    const path = folder + name;
     yield { path, stats, latestParentCtimeMs };
-    if (stats.isDirectory()) yield* walk(root, `${path}/`, Math.max(latestParentCtimeMs, stats.ctimeMs));
+    if (stats.isDirectory())
+      yield* walkFolder(fullPath(opened, name), `${path}/`, Math.max(latestParentCtimeMs, stats.ctimeMs));
   }
 }

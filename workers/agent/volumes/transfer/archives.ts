@@ -55,6 +55,7 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
     output,
     signal,
     ignoreError: (line) => isHarmlessFileError(line, false),
+    untrustedFolders: [path],
   });
   // tar pads an unreadable file with zeros, calls that a warning, and exits with 0.
   if (stderrLines.length === 0 && exitCode <= 1) return null;

@@ -56,7 +56,7 @@ export const sendFiles: VolumeOperation<"sendFiles"> = async (context, request) 
   await withPeerCommand(context, peer, async (command) => {
     const argv = ["rsync", ...options, `--rsh=${command}`, `${path}/`, `peer::${RSYNC_MODULE}/`];
     const ignoreError = (line: string): boolean => isHarmlessFileError(line, isFinal) || isRsyncSummary(line);
-    const result = await runProgram(argv, { signal: context.signal, ignoreError });
+    const result = await runProgram(argv, { signal: context.signal, ignoreError, untrustedFolders: [path] });
     if (
       result.exitCode === 0 ||
       (PARTIAL_EXIT_CODES.has(result.exitCode) && !isFinal && result.stderrLines.length === 0)
