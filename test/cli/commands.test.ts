@@ -231,12 +231,12 @@ describe("commands that change the cluster", () => {
     const { cli } = await shop();
     expect(await cli.run("node", "drain", "n1", "--timeout", "5s")).toBe(5);
     expect(cli.stderr).toMatch(/drain n1: 3 tasks left: shop_\w+\.1/);
-    expect(cli.stderr).toContain("davit node activate n1 ends it");
+    expect(cli.stderr).toMatch(/davit node activate n1 ends it.*--deadline/);
     const done = cli.run("node", "drain", "n1");
     await until(() => cli.canInterrupt);
     cli.interrupt();
     expect(await done).toBe(130);
-    expect(cli.stderr).toMatch(/the drain continues in the background.*--deadline/);
+    expect(cli.stderr).toContain("the drain continues in the background");
   });
 
   test("`node rm` does not wait for a task that has completed", async () => {

@@ -161,7 +161,7 @@ test("more requests at once than sshd allows sessions wait their turn", async ()
   const env = { HOME: home, DAVIT_TOKEN: token };
   const client = await connectTo(parseHosts(`ssh+token://deploy@${lab.ip("n1")}`, env), env);
   const answers = await Promise.all(Array.from({ length: 14 }, () => client("GET /v1/stacks")));
-  expect(answers).toMatchObject(Array(14).fill([{ name: "shop" }]));
+  expect(answers).toMatchObject(Array.from({ length: 14 }, () => [{ name: "shop" }]));
 });
 
 test("what a confined token has deployed after a backup gets no bind mount after the restore", async () => {

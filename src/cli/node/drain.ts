@@ -168,7 +168,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
       details: remainingTasks
         .filter((task) => task.reason !== "")
         .map((task) => ({ where: task.name, message: task.reason })),
-      hint: `the drain continues in the background: davit ps --node ${node.name} shows what is left. A task stays until its replacement is healthy, or until the time that you set with --deadline. davit node activate ${node.name} ends the drain`,
+      hint: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it. A task stays until its replacement is healthy, unless you add --deadline`,
     });
   reportUnschedulableTasks(
     context,
