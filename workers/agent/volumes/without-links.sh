@@ -5,5 +5,7 @@
 set -e
 mount -n --rbind "$1" "$1"
 mount -n -o remount,bind,nosymfollow,nodev "$1"
+# The working directory may still be the one beneath the new mount.
+cd "$PWD"
 shift
 exec "$@"
