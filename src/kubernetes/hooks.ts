@@ -2,6 +2,7 @@
 // several hooks are joined into a shell script. Pure.
 
 import type { Hook } from "../core/model/service-spec.ts";
+import { quoteWord } from "../core/model/shell-word.ts";
 import type { ServiceContext } from "./context.ts";
 import { definedFields, formatValue, type ManifestValue } from "./manifest.ts";
 
@@ -38,11 +39,7 @@ function commandOf(hooks: readonly Hook[], separator: string): readonly string[]
 }
 
 function scriptOf({ argv, workingDir, env }: Hook): string {
-  const variables = Object.entries(env).map(([name, value]) => quote(`${name}=${value}`));
-  const command = [...(variables.length === 0 ? [] : ["env", ...variables]), ...argv.map(quote)].join(" ");
-  return workingDir === undefined ? command : `(cd ${quote(workingDir)} && ${command})`;
-}
-
-function quote(word: string): string {
-  return /^[A-Za-z0-9_@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+  const variables = Object.entries(env).map(([name, value]) => quoteWord(`${name}=${value}`));
+  const command = [...(variables.length === 0 ? [] : ["env", ...variables]), ...argv.map(quoteWord)].join(" ");
+  return workingDir === undefined ? command : `(cd ${quoteWord(workingDir)} && ${command})`;
 }

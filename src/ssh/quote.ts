@@ -1,16 +1,10 @@
 // Quotes commands for a remote POSIX shell. This is the only place that turns an argv into a command line.
 
 import { assertNever } from "../core/model/invariant.ts";
-
-const SAFE_WORD = /^[A-Za-z0-9_@%+=:,./-]+$/;
+import { quoteWord } from "../core/model/shell-word.ts";
 
 /** How to get root access: logged in as root, sudo without a password, or sudo with a password on standard input. */
 export type RootAccess = "is-root" | "sudo" | "sudo-password";
-
-/** Quotes one word for a POSIX shell. Handles every character except NUL, which an argv cannot contain. */
-export function quoteWord(word: string): string {
-  return SAFE_WORD.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`;
-}
 
 /** Returns a command line that a POSIX shell splits into exactly this argv. */
 export function quoteArgv(argv: readonly string[]): string {

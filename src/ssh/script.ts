@@ -1,7 +1,7 @@
 // Prepares shell scripts to run on hosts. The scripts are `.sh` files that are imported as text, so that shellcheck can
 // check them. They receive values only as arguments and variables.
 
-import { quoteWord } from "./quote.ts";
+import { quoteWord } from "../core/model/shell-word.ts";
 
 /** Returns the script with these shell variables assigned after its first line, the `#!` line. */
 export function withVariables(script: string, variables: Readonly<Record<string, string | number>>): string {

@@ -5,6 +5,7 @@
 import { parseRepository } from "./backup-repository.ts";
 import { closestMatch } from "./closest-match.ts";
 import { DavitError } from "./errors.ts";
+import { quoteWord } from "./shell-word.ts";
 
 /** The grants of all stacks that match a pattern. */
 export type StackGrants = { readonly stack: string; readonly grants: readonly string[] };
@@ -89,7 +90,7 @@ export function grantOf(kind: GrantKind, value?: string): string {
  * result into a shell, so special characters are quoted.
  */
 export function renderGrants(grants: readonly string[]): string {
-  return grants.map((grant) => (/^[\w=./:@-]+$/.test(grant) ? grant : `'${grant.replaceAll("'", "")}'`)).join(" ");
+  return grants.map(quoteWord).join(" ");
 }
 
 /** Throws `invalid_input` unless the text is a grant. */

@@ -243,3 +243,9 @@ describe("creating confined tokens", () => {
     }
   });
 });
+
+test("the command in a hint names a path with an apostrophe as the shell needs it", async () => {
+  const { ci } = await setUp();
+  const refused = await forbidden(deploy(ci, stack({ volumes: ["/srv/ann's files:/x"] })));
+  expect(refused).toContain(String.raw`davit grant add ci 'bind=/srv/ann'\''s files'`);
+});
