@@ -27,6 +27,8 @@ services:
     tmpfs: ["/scratch:size=1m,mode=1770", "/tools:exec,uid=5,size=1%"]
     init: true
     stop_signal: SIGUSR1
+    # The pre_stop hook must end within this time, also on a busy machine.
+    stop_grace_period: 20s
     pids_limit: 55
     oom_score_adj: 321
     logging: { driver: local, options: { max-size: 1m } }
