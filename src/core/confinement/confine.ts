@@ -14,7 +14,6 @@ import { countsInOldTasks, isValidGrant, renderGrants } from "../model/grants.ts
 import type { NodeId } from "../model/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
-import type { VolumeBackup } from "../model/volume-backup.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
 import { builtImageViolations } from "./built-images.ts";
 import {
@@ -68,7 +67,7 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     const after = copyState(before);
     applyChanges(after, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
-    for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, change);
+    for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, after, change);
     if (outcome.changes.some(affectsVolumeData)) checkVolumeOwnersAreKnown(before);
     for (const change of outcome.changes)
       if (change.op === "put" && change.kind === "volumeDeletion")
@@ -155,16 +154,19 @@ function groupByStack(
 }
 
 /**
- * Throws `forbidden` if the change sends a volume to another node, while a service mounts it together with a volume of
- * another stack. That service could not run any more, because a task needs all of its volumes on one node.
+ * Throws `forbidden` if the change sends a volume to another node or to none, while a service mounts it together with a
+ * volume of another stack. That service could not run any more, because a task needs all of its volumes on one node.
  */
-function checkStaysWithOthersVolumes(confinement: Confinement, state: State, change: Change): void {
-  if (change.op !== "put" || (change.kind !== "volumePin" && change.kind !== "volumeBackup")) return;
-  const volume = state.volume.get(change.record.id);
-  const present = dataNodesOf(state.volumePin.get(change.record.id));
-  const wanted = change.kind === "volumePin" ? dataNodesOf(change.record) : restoreTargetsOf(change.record);
-  if (volume === undefined || wanted.every((id) => present.includes(id))) return;
-  if (mountedTogether(state, volume).every((id) => matchesStack(confinement.pattern, state.volume.get(id)?.stack)))
+function checkStaysWithOthersVolumes(confinement: Confinement, state: State, after: State, change: Change): void {
+  if (change.kind !== "volumePin" && change.kind !== "volumeBackup") return;
+  const id = change.op === "put" ? change.record.id : change.id;
+  const volume = after.volume.get(id);
+  const present = dataNodesOf(state.volumePin.get(id));
+  const wanted = [...dataNodesOf(after.volumePin.get(id)), ...restoreTargetsOf(change)];
+  if (volume === undefined || new Set(present).symmetricDifference(new Set(wanted)).size === 0) return;
+  if (
+    mountedTogether(state, volume).every((other) => matchesStack(confinement.pattern, state.volume.get(other)?.stack))
+  )
     return;
   throw mountedTogetherError(confinement, volume.name);
 }
@@ -177,7 +179,8 @@ function mountedTogetherError({ token }: Confinement, volume: string): DavitErro
   );
 }
 
-function restoreTargetsOf({ run }: VolumeBackup): readonly NodeId[] {
+function restoreTargetsOf(change: Change): readonly NodeId[] {
+  const run = change.op === "put" && change.kind === "volumeBackup" ? change.record.run : undefined;
   return run?.kind === "restore" && run.nodeId !== undefined ? [run.nodeId] : [];
 }
 

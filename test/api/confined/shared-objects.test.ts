@@ -24,6 +24,7 @@ test("a confined token cannot take its volume away from the node where another s
   const request = { ref: "ci_d", body: { node: "n3" } };
   for (const path of ["POST /v1/volumes/{ref}/restore", "POST /v1/volumes/{ref}/forget"] as const)
     expect(await forbidden(ci(path, request))).toContain("on the same node as a volume of another stack");
+  expect(await forbidden(ci("POST /v1/volumes/{ref}/forget", { ref: "ci_d", body: {} }))).toContain("on the same node");
   await client("DELETE /v1/services/{ref}", { ref: "blog_x" });
   backend.run(30_000);
   await ci("POST /v1/volumes/{ref}/forget", request);
