@@ -218,7 +218,9 @@ async function powerVictimOn(before: StateBeforeCrash): Promise<void> {
     if (task === undefined) return { holds: false, detail: "no web runs" };
     let visits = 0;
     await waitUntil("the store answers", 15_000, async () => {
-      visits = await fetchPage(lab, task).then(visitsOf, () => 0);
+      visits = await fetchPage(lab, task)
+        .then(visitsOf)
+        .catch(() => 0);
       return visits > 0;
     });
     return { holds: visits > before.visits, detail: `${visits} visits, ${before.visits} before the crash` };
