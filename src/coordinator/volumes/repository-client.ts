@@ -55,8 +55,8 @@ export type BackupTarget = {
   readonly failedBackups?: FailedBackups;
   /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
   readonly hasOldAgent?: boolean;
-  /** True if a confined token may know the repository's password. */
-  readonly hasPasswordOfToken?: boolean;
+  /** True if the owner of a confined token may be able to write the repository directly. */
+  readonly isUntrusted?: boolean;
   /** Aborting this signal ends the running operation, and keeps further ones from starting. */
   readonly signal?: AbortSignal;
 };
@@ -161,8 +161,7 @@ function deletedFolderReason(path: string): string | undefined {
 }
 
 export function repositoryAccessOf(target: BackupTarget): RepositoryAccess {
-  const { volumeId, sourceVolumeName: label, secrets, repository, hasPasswordOfToken } = target;
-  const isUntrusted = hasPasswordOfToken === true && (repository.kind === "s3" || repository.kind === "sftp");
+  const { volumeId, sourceVolumeName: label, secrets, isUntrusted = false } = target;
   return { volumeId, label, secrets, location: locationOf(target), ...(isUntrusted && { isUntrusted }) };
 }
 

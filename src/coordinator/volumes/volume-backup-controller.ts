@@ -446,7 +446,10 @@ export class VolumeBackupController extends Controller {
       atMs: last.atMs,
       otherRepository,
     };
-    return { ...this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state), lastBackup };
+    const target = this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
+    // davit knows whose a volume's own repository is. One that is only restored from may be any customer's.
+    const isUntrusted = target.isUntrusted === true && hasConfinedWriter(state, volume.stack);
+    return { ...target, lastBackup, isUntrusted };
   }
 
   #sourceTarget(
@@ -466,8 +469,7 @@ export class VolumeBackupController extends Controller {
       sftpNode: sftpNodeOf(state, repository),
       failedBackups: failedBackupsOf(state, source.volume),
       hasOldAgent: outdatedNodeOf(state, location) !== undefined,
-      hasPasswordOfToken:
-        source.password !== PASSWORD_SECRET && hasConfinedWriter(state, state.volume.get(volumeId)?.stack),
+      isUntrusted: source.password !== PASSWORD_SECRET && (repository.kind === "s3" || repository.kind === "sftp"),
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
     };
   }

@@ -261,8 +261,13 @@ test("for a confined stack's own password, restic has no cache, and can follow n
     `cd /usr/local/bin; mv restic restic.new; ${quoteArgv(["printf", "%s\\n", "#!/bin/sh", wrapper])} > restic; chmod +x restic`,
   );
   await coordinator.must(["volume", "backup", "guest_a"]);
+  const copy = JSON.stringify({ services: { app }, volumes: { a: {} } });
+  await coordinator.must(["deploy", "-f", "-", "--name", "audit"], { stdin: copy });
+  await coordinator.must(["volume", "restore", "audit_a", "--from", "guest_a", "--yes"]);
   await lab.on(home, "mv /usr/local/bin/restic.new /usr/local/bin/restic");
   expect(await lab.on(home, "grep ' backup ' /tmp/calls")).toMatch(/--no-cache.*Too many levels of symbolic links$/);
+  expect(await lab.on(home, "grep ' restore ' /tmp/calls | tail -n 1")).toContain("--no-cache");
+  await coordinator.must(["stack", "rm", "audit", "--volumes"]);
   await coordinator.must(["stack", "rm", "guest", "--volumes"]);
 }, 400_000);
 
