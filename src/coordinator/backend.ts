@@ -17,6 +17,7 @@ import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
 import { guardDisputedNames } from "../core/confinement/disputed-names.ts";
 import { recordFormerNames } from "../core/confinement/former-names.ts";
+import { guardSecretValues } from "../core/confinement/secret-values.ts";
 import { guardSharedNames } from "../core/confinement/shared-names.ts";
 import { guardTokenContent } from "../core/confinement/token-content.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -513,5 +514,6 @@ async function waitForDrain(
 
 /** Adds the checks that hold for the commands of all callers. */
 function guarded<Result>(command: Command<Result>): Command<Result> {
-  return withinLimits(guardDisputedNames(guardSharedNames(guardTokenContent(recordFormerNames(command)))));
+  const withNamesChecked = guardDisputedNames(guardSharedNames(guardTokenContent(recordFormerNames(command))));
+  return withinLimits(guardSecretValues(withNamesChecked));
 }

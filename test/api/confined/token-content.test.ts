@@ -161,6 +161,52 @@ describe("the backup commands that a confined token has set", () => {
   });
 });
 
+describe("a secret whose grant was removed", () => {
+  const change = ({ client }: Serving, value: string): Promise<unknown> =>
+    client("PUT /v1/secrets/{name}", { name: "shared", body: { data: btoa(value), replace: true } });
+
+  async function withRemovedGrant() {
+    const serving = await setUp();
+    await change(serving, "first");
+    await grant(serving, "ci", "secret=shared");
+    await deploy(serving.ci, WITH_SHARED_SECRET);
+    await change(serving, "second");
+    await serving.client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["secret=shared"] } });
+    return serving;
+  }
+
+  test.each([
+    ["removes the service", ({ client }: Serving) => client("DELETE /v1/services/{ref}", X)],
+    ["deploys the service without it", ({ client }: Serving) => deploy(client, stack())],
+    ["grants it again", (serving: Serving) => grant(serving, "ci", "secret=shared")],
+  ])("gets no new value in the token's service until an admin %s", async (_remedy, act) => {
+    const serving = await withRemovedGrant();
+    const { message, hint } = await refusal(change(serving, "third"));
+    expect(message).toContain(
+      "service ci_x: a confined token may have deployed it, and ci lacks the grant secret=shared",
+    );
+    expect(hint).toContain("davit service rm ci_x");
+    await act(serving);
+    await change(serving, "third");
+  });
+
+  test("lets an admin restart, scale and update the service with the value that it has", async () => {
+    const { client } = await withRemovedGrant();
+    await client("POST /v1/services/{ref}/restart", X);
+    await client("POST /v1/services/{ref}/update", { ...X, body: { image: "web:v2" } });
+    expect(await client("POST /v1/services/{ref}/scale", { ...X, body: { replicas: 2 } })).toBeDefined();
+  });
+
+  test("gets new values in a service that an admin has deployed", async () => {
+    const serving = await withRemovedGrant();
+    await deploy(
+      serving.client,
+      stack({ secrets: ["shared"], command: ["own"] }, { secrets: { shared: { external: true } } }),
+    );
+    expect(await change(serving, "third")).toMatchObject({ name: "shared" });
+  });
+});
+
 describe("what a restore has found only on the nodes", () => {
   /** Leaves the records as a restore from an earlier backup does. */
   function forgetAuthors({ backend }: Serving): void {
