@@ -14,6 +14,8 @@ const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([
 /** The commands that read a whole Compose file. Their flag for the stack's name is `--name`. */
 const FILE_COMMANDS = ["deploy", "export", "stack config"];
 const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart stop start down".split(" ");
+/** These commands take `-n100` like `davit logs`. */
+const LOG_COMMANDS = ["service logs", "job logs", "function logs", "ingress log"];
 
 const SET_GRACE_PERIOD = "set stop_grace_period in the Compose file";
 const USE_PORT_FORWARD = "the container gets no connections; davit port-forward reaches a port of a service";
@@ -76,7 +78,7 @@ const RENAMED_COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
   ["stats", ["top"]],
 ]);
 
-/** Turns `-p shop logs` into `logs --project-name shop`. Other command lines are returned unchanged. */
+/** Turns `-p shop logs -n5` into `logs --project-name shop -n 5`. */
 export function moveGlobalFlags(args: readonly string[]): readonly string[] {
   const globalFlags: (readonly [flag: string, value: string])[] = [];
   let index = 0;
@@ -100,6 +102,7 @@ export function moveGlobalFlags(args: readonly string[]): readonly string[] {
         arg.replace(/^--project-name(?==|$)/, "--name"),
       ),
     ];
+  if (LOG_COMMANDS.includes(args.slice(0, 2).join(" "))) return splitShortFlagValues(args);
   if (!PROJECT_COMMANDS.includes(command) && command !== "stack rollback") return args;
   // Only `davit run` needs `--profile`. The other commands act on the deployed services, whichever profile they came
   // from.

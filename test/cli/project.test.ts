@@ -532,6 +532,7 @@ test("`davit logs` merges the lines of all services in time order, even after th
     /^shop_a.1@n\d \| line 1\nshop_b.1@n\d \| line 2\nshop_a.1@n\d \| line 3\n$/,
   );
   expect((await davit("logs -n5 --no-log-prefix --no-color b")).stdout).toBe("line 2\n");
+  expect((await davit("service logs shop_b -n5 --no-log-prefix --no-color --all")).stdout).toBe("line 2\n");
 });
 
 test("an ingress route without a port uses the service's only port", async () => {
