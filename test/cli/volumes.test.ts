@@ -264,9 +264,12 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
     snapshotAtMs: backend.model.nowMs - 180_000,
     lastError: "disk full",
   });
-  volumePin.set(id, { id, nodeIds: [from], createdOnNodeIds: [from], staleNodeIds: [to] });
-  expect(await cli.run("volume", "ls")).toBe(0);
-  expect(cli.stdout).toContain(`${from}, ${to} (copy, 3 min old)`);
+  // A global service that mounts the volume is also placed on the node of the copy.
+  for (const nodeIds of [[from, to], [from]]) {
+    volumePin.set(id, { id, nodeIds, createdOnNodeIds: [from], staleNodeIds: [to] });
+    expect(await cli.run("volume", "ls")).toBe(0);
+    expect(cli.stdout).toContain(`  ${from}, ${to} (copy, 3 min old)`);
+  }
   expect(cli.stderr).toContain(`the copy of shop_data on ${to} is not being updated: disk full`);
   expect(await cli.run("volume", "prune")).toBe(0);
   expect(cli.stdout).toContain("there is nothing to delete");

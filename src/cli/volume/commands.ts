@@ -93,8 +93,8 @@ type CopyLabel = { readonly node: string; readonly label: string };
  */
 function describeCopies(volume: VolumeView, nowMs: number): readonly CopyLabel[] {
   const { removedNodes = [], copy, oldOn = [], lastUsed, isMissing, tiedTo, emptyOn, hold } = volume;
-  // A global service is also placed on a node with an old copy, although its task does not start there.
-  const nodes = volume.nodes.filter((node) => !oldOn.includes(node));
+  // A global service is also placed on a node with an old or second copy, although its task does not start there.
+  const nodes = volume.nodes.filter((node) => !oldOn.includes(node) && node !== copy?.node);
   const describe = (node: string, ...notes: readonly (string | undefined)[]): CopyLabel => ({
     node,
     label: withNotes(node, ...notes, emptyOn?.includes(node) === true ? "empty" : undefined),
