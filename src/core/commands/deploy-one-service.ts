@@ -44,9 +44,7 @@ export function deployOneService(
     // A client builds an update from the current specification, so only a new service is entirely the caller's own.
     if (existing === undefined) context.noteSupplied?.({ services: [request.spec], volumes: [] });
     // An existing volume is only used, like an external one. `checkVolume` would tell whether its options were guessed.
-    const volumes = (request.volumes ?? []).map((one) =>
-      findVolume(state, one.name) ? { ...one, external: true } : one,
-    );
+    const volumes = (request.volumes ?? []).map((one) => (newVolumes.includes(one) ? one : { ...one, external: true }));
     context.authorizeStack?.({ name: stack, services: [withImage], volumes, networks: [] }, []);
     checkIdentity(state, request.spec, existing);
     checkStartable(state, `deploy ${request.spec.name}`, [request.spec]);
