@@ -1,5 +1,6 @@
 // Tests that a walk of a volume stays inside it while a program changes its folders.
 
+import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,4 +25,20 @@ test.each([
     symlinkSync(join(root, "outside"), join(root, "volume/a"));
   }
   expect(paths).toEqual(expected);
+});
+
+test("a path of more than 4,096 bytes ends the walk with an error", async () => {
+  const root = mkdtempSync(join(tmpdir(), "davit-walk-"));
+  // Only rm can delete a path that is longer than the kernel takes.
+  onTestFinished(() => void execFileSync("rm", ["-r", root]));
+  const nest = (): void => {
+    mkdirSync(join(root, "next"));
+    renameSync(join(root, "volume"), join(root, "next", "d".repeat(255)));
+    renameSync(join(root, "next"), join(root, "volume"));
+  };
+  mkdirSync(join(root, "volume"));
+  for (let depth = 0; depth < 16; depth += 1) nest();
+  expect(await Array.fromAsync(walk(join(root, "volume")))).toHaveLength(16);
+  nest();
+  await expect(Array.fromAsync(walk(join(root, "volume")))).rejects.toThrow("a path has more than 4096 bytes");
 });

@@ -263,11 +263,31 @@ test("for a confined stack's own password, restic has no cache, and can follow n
   await coordinator.must(["volume", "backup", "guest_a"]);
   const copy = JSON.stringify({ services: { app }, volumes: { a: {} } });
   await coordinator.must(["deploy", "-f", "-", "--name", "audit"], { stdin: copy });
-  await coordinator.must(["volume", "restore", "audit_a", "--from", "guest_a", "--yes"]);
+  await coordinator.must([
+    "volume",
+    "restore",
+    "audit_a",
+    "--from",
+    backup.repository,
+    "--from-volume",
+    "guest_a",
+    "--yes",
+  ]);
   await lab.on(home, "mv /usr/local/bin/restic.new /usr/local/bin/restic");
   expect(await lab.on(home, "grep ' backup ' /tmp/calls")).toMatch(/--no-cache.*Too many levels of symbolic links$/);
   expect(await lab.on(home, "grep ' restore ' /tmp/calls | tail -n 1")).toContain("--no-cache");
   await coordinator.must(["stack", "rm", "audit", "--volumes"]);
+}, 400_000);
+
+test("the tar of an export can follow no link in the volume", async () => {
+  const { coordinator } = cluster;
+  const link = "/var/lib/docker/volumes/guest_a/_data/link";
+  const wrapper = `cat ${link}/hostname > /tmp/tar-read 2>&1; exec /usr/bin/tar "$@"`;
+  await lab.on(home, `cd /usr/local/bin; ${quoteArgv(["printf", "%s\\n", "#!/bin/sh", wrapper])} > tar; chmod +x tar`);
+  const archive = await coordinator.must(["volume", "export", "guest_a"]);
+  await lab.on(home, "rm /usr/local/bin/tar");
+  expect(archive).toContain("./link");
+  expect(await lab.on(home, "cat /tmp/tar-read")).toMatch(/Too many levels of symbolic links$/);
   await coordinator.must(["stack", "rm", "guest", "--volumes"]);
 }, 400_000);
 
