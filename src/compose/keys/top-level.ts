@@ -30,7 +30,10 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   "networks.*.enable_ipv6": keyRow("ignored", "davit's networks are IPv4 only"),
   "networks.*.external": handledByDavit,
   "networks.*.external.name": legacyExternal,
-  "networks.*.internal": keyRow("davit", "a service whose networks are all internal cannot reach anything outside"),
+  "networks.*.internal": keyRow(
+    "davit",
+    "a service whose networks are all internal reaches no other machine; DNS and the ingress of its node still answer",
+  ),
   "networks.*.ipam": keyRow("ignored", "davit assigns addresses from the pool set with --address-pool of davit up"),
   "networks.*.labels": mergedByName,
   "networks.*.name": handledByDavit,
