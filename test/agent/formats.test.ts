@@ -8,7 +8,7 @@ import { splitReference } from "../../workers/agent/engine/image-reference.ts";
 import { tailOfText, MAX_OUTPUT_BYTES } from "../../workers/agent/engine/run-command.ts";
 import { LogFrameDecoder, readJsonLines } from "../../workers/agent/engine/streams.ts";
 import { LogLineSplitter, MAX_LINE_CHARS } from "../../workers/agent/http/log-lines.ts";
-import { takenPort } from "../../workers/agent/plan/reasons.ts";
+import { startFailureReason, takenPort } from "../../workers/agent/plan/reasons.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
 import { registryOf } from "../../src/core/model/registry-key.ts";
 
@@ -188,6 +188,10 @@ describe("host ports", () => {
       ],
     });
     expect(takenPort("Bind for 0.0.0.0:5353 failed: port is already allocated", work)).toBe("5353/udp");
+    const noAddress = "listen udp4 192.0.2.1:5353: bind: cannot assign requested address";
+    expect(startFailureReason("port_taken", noAddress, work, "n1", () => undefined)).toContain(
+      "n1 does not have the host address of port 5353/udp",
+    );
     expect(takenPort("listen tcp4 10.0.0.1:9: address in use", work)).toBeUndefined();
     expect(takenPort("address in use", { ...work, hostPorts: work.hostPorts.slice(0, 1) })).toBe("8080/tcp");
   });

@@ -77,6 +77,8 @@ export function startFailureReason(
   switch (errorKind) {
     case "port_taken": {
       const port = takenPort(message, assignment);
+      if (message.includes("cannot assign requested address"))
+        return `${nodeName} does not have the host address of ${port === undefined ? "a port" : `port ${port}`}: change host_ip, or place the service on the node that has it`;
       if (port === undefined) return `a host port is taken on ${nodeName}: ${message}`;
       const owner = portOwner(port);
       return `port ${port} is taken on ${nodeName}${owner === undefined ? "" : ` by ${owner}`}`;
