@@ -8,6 +8,7 @@ import { claimRepository, checkForeignBackups, ownsRepository } from "../../core
 import {
   repositoryAccess,
   backupSecrets,
+  checkKeysAreNotEmpty,
   ensureDefaultPassword,
   isRandomPassword,
   PASSWORD_SECRET,
@@ -447,6 +448,7 @@ export class VolumeBackupController extends Controller {
       otherRepository,
     };
     const target = this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
+    checkKeysAreNotEmpty(state, volume, target.secrets);
     // davit knows whose a volume's own repository is. One that is only restored from may be any customer's.
     const isUntrusted = target.isUntrusted === true && hasConfinedWriter(state, volume.stack);
     return { ...target, lastBackup, isUntrusted };

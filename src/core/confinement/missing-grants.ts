@@ -70,9 +70,9 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
   const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
   const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
-  const required = repositories
-    .flatMap((one) => repositoryRule(one, scope, usedSettings?.sshKey))
-    .map((one) => ({ remedy, ...one }));
+  // A backup to the recorded repository gets no keys, even if the last backup had some.
+  const keys = repository === undefined ? (usedSettings ?? {}) : {};
+  const required = repositories.flatMap((one) => repositoryRule(one, scope, keys)).map((one) => ({ remedy, ...one }));
   return findMissingGrants(scope, `volume ${volume.name}`, required);
 }
 

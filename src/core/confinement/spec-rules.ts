@@ -3,7 +3,7 @@
 // permission from an admin). The rules for container settings are in container-rules.ts. Pure.
 
 import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
-import { parseRepository } from "../model/backup-repository.ts";
+import { parseRepository, S3_KEY_VARIABLES } from "../model/backup-repository.ts";
 import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
@@ -282,19 +282,27 @@ export const serviceRule = fields<ServiceSpec>({
 export function repositoryRule(
   repository: string,
   { grants }: StackScope,
-  sshKey: string | undefined,
+  keys: RepositoryKeys,
 ): readonly RequiredGrant[] {
-  // Without a key, ssh would offer the keys of the node's root user.
-  const lacksKey = parseRepository(repository)?.kind === "sftp" && sshKey === undefined;
   const plain = repository.replace(/\/+$/, "");
   const granted = [plain, `${plain}/`].find((value) => grants.includes(grantOf("backup", value)));
   const remedy = granted === undefined ? {} : { remedy: `write the repository as ${granted}, which is granted` };
   return [
     { what: `uses the backup repository ${repository}`, grant: grantOf("backup", repository), ...remedy },
-    ...(lacksKey
-      ? [{ what: "has no key for its SFTP server", remedy: "set repository and ssh_key in x-davit.backup" }]
-      : []),
+    ...missingKeys(repository, keys),
   ];
+}
+
+type RepositoryKeys = Pick<BackupSpec, "sshKey" | "secretEnv">;
+
+/** Without a key, ssh and restic would use those of the node's root user, and restic also the node's role in a cloud. */
+function missingKeys(repository: string, { sshKey, secretEnv = {} }: RepositoryKeys): readonly RequiredGrant[] {
+  const kind = parseRepository(repository)?.kind;
+  if (kind === "sftp" && sshKey === undefined)
+    return [{ what: "has no key for its SFTP server", remedy: "set repository and ssh_key in x-davit.backup" }];
+  if (kind !== "s3" || S3_KEY_VARIABLES.every((variable) => variable in secretEnv)) return [];
+  const remedy = `set repository in x-davit.backup, and secret_env with ${S3_KEY_VARIABLES.join(" and ")}`;
+  return [{ what: "has no keys for its S3 store", remedy }];
 }
 
 /** Backup settings name a secret by its full name, unlike services. */
@@ -309,7 +317,7 @@ function backupSecretRule(name: string, scope: StackScope): readonly RequiredGra
 }
 
 const backupRule = fields<BackupSpec>({
-  repository: (repository, scope, { sshKey }) => repositoryRule(repository, scope, sshKey),
+  repository: repositoryRule,
   schedule: scheduleRule,
   verify: scheduleRule,
   keep: fields({ last: "allowed", daily: "allowed", weekly: "allowed", monthly: "allowed" }),

@@ -1,6 +1,9 @@
 // Parses the destination of volume backups: a directory on the volume's node or on another node, an SFTP server, or an
 // S3 bucket. Pure.
 
+/** The variables from which restic takes the keys of an S3 store. */
+export const S3_KEY_VARIABLES: readonly string[] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+
 export type BackupRepository =
   /** A directory on the node that has the volume, such as a mount point. */
   | { readonly kind: "directory"; readonly path: string }

@@ -1,7 +1,8 @@
 // Tests what a confined token can do to another stack through a volume, a network or a service that both use.
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { confinedBackend, MAX_SEARCHES_PER_NODE, type SearchQueues } from "../../../src/api/confined/backend.ts";
+import { checkKeysAreNotEmpty } from "../../../src/core/commands/volumes/backup-secrets.ts";
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
 import { visibleState } from "../../../src/core/confinement/visible-state.ts";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -76,15 +77,50 @@ test("a confined token sees why its volume cannot be backed up, although the pas
   expect((await ci("GET /v1/volumes/{ref}", { ref: "ci_d" })).backup?.obstacles).toEqual(["/b is locked"]);
 });
 
-test("a confined token's backup to an SFTP server needs a key of its own, because ssh would offer the node's", async () => {
-  const serving = await setUp();
-  const repository = "sftp:ann@nas.test:/b";
-  await grant(serving, "ci", `backup=${repository}`);
-  expect(await forbidden(deploy(serving.ci, stack(MOUNTS_D, backup({ repository }))))).toContain("has no key");
-  await deploy(serving.ci, stack(MOUNTS_D, { volumes: { d: {} } }));
-  serving.backend.run(30_000);
-  const request = serving.ci("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository } });
-  expect(await forbidden(request)).toContain("set repository and ssh_key");
+describe.each([
+  ["sftp:ann@nas.test:/b", { ssh_key: "ci_key" }],
+  ["s3:https://store.test/b", { secret_env: { AWS_ACCESS_KEY_ID: "ci_key", AWS_SECRET_ACCESS_KEY: "ci_key" } }],
+])("a confined token's backup to %s", (repository, keys) => {
+  async function withKey() {
+    const serving = await setUp();
+    await grant(serving, "ci", `backup=${repository}`);
+    await serving.ci("POST /v1/stacks/{name}/secrets", { name: "ci", body: { name: "ci_key", data: btoa("key") } });
+    return serving;
+  }
+
+  test("needs keys of its own, because restic would use the node's", async () => {
+    const { ci } = await withKey();
+    for (const incomplete of [{}, { secret_env: { AWS_ACCESS_KEY_ID: "ci_key" } }])
+      expect(await forbidden(deploy(ci, stack(MOUNTS_D, backup({ repository, ...incomplete }))))).toContain(
+        "has no key",
+      );
+    await deploy(ci, stack(MOUNTS_D, backup({ repository, ...keys })));
+  });
+
+  test("is refused as a request, also if the last backup had keys", async () => {
+    const { ci, backend } = await withKey();
+    await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
+    backend.run(30_000);
+    const request = () => ci("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository } });
+    expect(await forbidden(request())).toContain("set repository");
+    const { state } = backend.model;
+    const { id } = [...state.volume.values()].find(({ name }) => name === "ci_d") ?? expect.fail("no volume");
+    const settings = stack(MOUNTS_D, backup({ repository, ...keys })).volumes[0]?.backup;
+    state.volumeBackup.set(id, { id, usedSettings: { ...settings, repository, password: "ci_key" } });
+    expect(await forbidden(request())).toContain("set repository");
+  });
+});
+
+test("an empty key for S3 is refused only in a stack with a confined token", async () => {
+  const { ci, backend } = await setUp();
+  await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
+  const { state } = backend.model;
+  const volume = [...state.volume.values()].find(({ name }) => name === "ci_d") ?? expect.fail("no volume");
+  const keys = (value: string) => ({ AWS_ACCESS_KEY_ID: btoa("id"), AWS_SECRET_ACCESS_KEY: btoa(value) });
+  for (const value of ["", "\n", "\0"])
+    expect(() => checkKeysAreNotEmpty(state, volume, keys(value))).toThrow("need AWS_SECRET_ACCESS_KEY");
+  checkKeysAreNotEmpty(state, volume, keys("key"));
+  checkKeysAreNotEmpty(state, { ...volume, stack: "shop" }, keys(""));
 });
 
 test("a confined token cannot join a network that does not exist yet and would not be its own, even with the stack's prefix", async () => {

@@ -1,6 +1,8 @@
 // Resolves the passwords and keys for volume backups, which are stored as cluster secrets. If a user sets no repository
 // password, davit generates one shared default, which `davit backup` saves with the coordinator's state. Pure.
 
+import { hasConfinedWriter } from "../../facts/confined-stacks.ts";
+import { S3_KEY_VARIABLES } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Volume } from "../../model/records.ts";
 import type { SecretValue } from "../../model/secret.ts";
@@ -92,5 +94,19 @@ export function backupSecrets(
         `the backups of ${volume.name} need the secret ${name}, which does not exist. ${advice}`,
       );
     }),
+  );
+}
+
+/**
+ * Throws `invalid_input` if a volume of a confined token's stack has an empty key for S3. restic takes that for no key,
+ * and would use the node's credentials. `secrets` is the result of `backupSecrets`.
+ */
+export function checkKeysAreNotEmpty(state: State, volume: Volume, secrets: Readonly<Record<string, string>>): void {
+  // The scripts for old agents drop line breaks and zero bytes.
+  const variable = S3_KEY_VARIABLES.find((name) => name in secrets && /^[\s\0]*$/.test(atob(secrets[name] ?? "")));
+  if (variable === undefined || !hasConfinedWriter(state, volume.stack)) return;
+  throw new DavitError(
+    "invalid_input",
+    `the backups of ${volume.name} need ${variable}, but its secret ${volume.backup?.secretEnv?.[variable]} is empty. Give that secret a value`,
   );
 }
