@@ -8,6 +8,7 @@ import type { ImageCheckView, ImageView } from "../../contract/images.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";
 import { digestHex, isClusterImage, shortReference } from "../../core/model/image.ts";
+import { PROGRAM_IMAGE } from "../../core/model/program.ts";
 import { sortedByName } from "../model/cluster.ts";
 import type { Status } from "../model/status.ts";
 import { Badge, FailureNotice, Heading, Links, LoadingOrFailure, type PageProps, RelativeTime } from "./components.tsx";
@@ -45,7 +46,9 @@ function UsedImages({ cluster }: PageProps): VNode {
   const [checks, setChecks] = useState<readonly ImageCheckView[]>();
   const { isBusy, failure, submit } = useSubmission();
   const servicesByImage = Map.groupBy(
-    sortedByName(cluster.services.values()).filter((service) => !isServerlessFunction(service)),
+    sortedByName(cluster.services.values()).filter(
+      (service) => !isServerlessFunction(service) && service.image !== PROGRAM_IMAGE,
+    ),
     ({ image, imageDigest }) => `${shortImage(image)} ${imageDigest}`,
   );
   const rows = sortedByName<UsedImage>(
