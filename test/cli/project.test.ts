@@ -555,3 +555,12 @@ test("the Compose-style commands require a token that may change the stack, and 
   const actions = backend.entries.filter(({ actor }) => actor === "deployer 3").map(({ action }) => action);
   expect(actions).toEqual(["service.stop", "service.start", "stack.rollback"]);
 });
+
+test("on a terminal, `davit logs` keeps a line's colours but no other escape sequence, and a pipe gets the line unchanged", async () => {
+  const { davit, backend } = await project("services: { a: { image: a:v1 } }");
+  const text = "\u001b]0;title\u0007\u001b[2J\u009b2J\r\u001b[1;38;5;9mred\u001b[0m";
+  backend.logsOf = () => ({ lines: [{ stream: "stdout", at: "2026-01-01T00:00:00Z", text, attempt: 1 }] });
+  const shown = await davit("logs --no-log-prefix", { isTerminal: true });
+  expect(shown.stdout).toBe("\u001b[1;38;5;9mred\u001b[0m\n");
+  expect((await davit("logs --no-log-prefix")).stdout).toBe(`${text}\n`);
+});

@@ -1,11 +1,11 @@
-// Prints a log stream. Container output is passed through with its colours and escape sequences, as in `docker logs`;
-// all other text is sanitised. Notes, such as the name of an unreachable node, go to standard error.
+// Prints a log stream. Container output keeps only its colours and styles on a terminal, and is unchanged in a file or
+// a pipe. All other text is sanitised. Notes, such as the name of an unreachable node, go to standard error.
 
 import type { DavitClient, LogQuery } from "../../client/types.ts";
 import type { LogLine, LogMessage } from "../../contract/tasks.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { createColorizer } from "../render/color.ts";
-import { sanitize, toSafeJson } from "../render/sanitize.ts";
+import { sanitize, sanitizeKeepingStyles, toSafeJson } from "../render/sanitize.ts";
 import { type LogFlags, readsHistory, toLogQuery } from "./flags.ts";
 
 export type OpenLogStream = (
@@ -75,7 +75,8 @@ function printLogMessage(context: CliContext, message: LogMessage, flags: LogFla
     return printInfo(context, `davit: ${message.node === undefined ? "" : "warning: "}${message.message}`);
   const paint = createColorizer(context.hasColor[message.stream] && !flags.noColor);
   const prefix = flags.noLogPrefix ? "" : `${paint("quiet", sanitize(linePrefixOf(message, flags)))} `;
-  const text = origin === "container" ? message.text : sanitize(message.text);
+  const output = context.terminal.shows[message.stream] ? sanitizeKeepingStyles(message.text) : message.text;
+  const text = origin === "container" ? output : sanitize(message.text);
   const line = `${prefix}${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
   context.terminal.write(message.stream, new TextEncoder().encode(line));
 }

@@ -6,6 +6,9 @@
  */
 // eslint-disable-next-line no-control-regex -- the pattern must match the escape character
 const COLOR_CODES = /(\u001b\[(?:3[1-3]|39|90)m)/;
+/** Matches any code that sets a colour or a style, also with a capture group. */
+// eslint-disable-next-line no-control-regex -- the pattern must match the escape character
+const STYLE_CODES = /(\u001b\[[\d;:]*m)/;
 const CONTROL_CHARACTERS = /[^\P{Cc}\n\t]/gu;
 
 /** Removes escape sequences and control characters, but keeps line breaks and tabs. */
@@ -15,9 +18,17 @@ export function sanitize(text: string): string {
 
 /** Like `sanitize`, but keeps davit's own colour codes if `hasColor` is set. */
 export function sanitizeKeepingColors(text: string, hasColor: boolean): string {
-  if (!hasColor) return sanitize(text);
+  return hasColor ? sanitizeExcept(text, COLOR_CODES) : sanitize(text);
+}
+
+/** Like `sanitize`, but keeps all colours and styles. For the output of a container. */
+export function sanitizeKeepingStyles(text: string): string {
+  return sanitizeExcept(text, STYLE_CODES);
+}
+
+function sanitizeExcept(text: string, codes: RegExp): string {
   return text
-    .split(COLOR_CODES)
+    .split(codes)
     .map((part, index) => (index % 2 === 1 ? part : sanitize(part)))
     .join("");
 }
