@@ -14,6 +14,7 @@ import {
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
+import { confinedTo } from "../api/confined/set-up.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { tarOf } from "../tar-archive.ts";
@@ -205,6 +206,19 @@ test("when a node rejects a volume move, the move does not start, even with --de
   const cli = new Harness({ client });
   expect(await cli.run("volume", "move", "shop_data", "--detach")).not.toBe(0);
   expect(cli.stderr).toContain("the target has other data");
+  expect(backend.model.state.volumeTransfer.size).toBe(0);
+});
+
+test("`node drain --move-volumes` moves nothing for a token that may not drain", async () => {
+  const serving = await serve();
+  const { backend, client } = serving;
+  for (const name of ["n1", "n2"]) join(backend, name);
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
+  backend.run(10_000);
+  const [home = ""] = (await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).nodes;
+  const cli = new Harness({ client: (await confinedTo(serving, "shop")).ci });
+  expect(await cli.run("node", "drain", home, "--move-volumes")).not.toBe(0);
+  expect(cli.stderr).toContain("permission denied");
   expect(backend.model.state.volumeTransfer.size).toBe(0);
 });
 

@@ -92,7 +92,8 @@ async function requireNoRemainingData(context: CliContext, node: NodeView): Prom
  */
 async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
   const client = await context.client();
-  const node = await client("GET /v1/nodes/{ref}", { ref });
+  // An empty change fails for a token that may move volumes, but may not drain the node afterwards.
+  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: {} });
   const attempted = new Set<string>();
   for (;;) {
     const next = (await findVolumesOnlyOnNode(context, node)).find(({ name }) => !attempted.has(name));
