@@ -111,8 +111,8 @@ export function addressFilter(state: State, pattern: string): TextFilter {
 export const withAdminNotes: TextFilter = filterOf((text) => {
   const [command] = ADMIN_COMMAND.exec(text) ?? [];
   if (command === undefined) return text;
-  // The token can follow the advice before the "or", and the advice to deploy after a restore.
-  const action = text.includes(`, or ${command}`) || command.endsWith("--dismiss") ? `use ${command}` : "do this";
+  // The token may be able to follow the other one of two alternatives, and the advice to deploy after a restore.
+  const action = text.includes(", or ") || command.endsWith("--dismiss") ? `use ${command}` : "do this";
   const exception = text.includes("davit secret create") ? ", except with --stack for a secret of its own" : "";
   return `${text} (ask an admin: a confined token cannot ${action}${exception})`;
 });

@@ -264,6 +264,8 @@ describe("what errors and warnings tell a confined token", () => {
 test("a hint with two alternatives says which of them needs an admin", () => {
   const hint = "stop it first: davit service scale ci_x=0, or davit node drain n2";
   expect(withAdminNotes({ hint }).hint).toBe(`${hint} (ask an admin: a confined token cannot use davit node drain)`);
+  const remedy = "Run davit node activate n3, or move the data with davit volume move ci_d.";
+  expect(withAdminNotes({ remedy }).remedy).toMatch(/cannot use davit node activate\)$/);
 });
 
 test("a deployment warns once that a new volume inside another one hides that one's files", async () => {
