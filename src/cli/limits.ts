@@ -37,6 +37,8 @@ export const limits = buildCommand<Flags, [], CliContext>({
       specifications: limitFlag("specifications", "the size of a stack's settings, configs and secrets"),
       images: limitFlag("images", "the size of the images that the cluster stores for a stack"),
       uploads: limitFlag("uploads", "the size of a token's uploaded layers that belong to no image yet"),
+      cpus: limitFlag("cpus", "the CPUs that the tasks of a stack reserve"),
+      memory: limitFlag("memory", "the memory that the tasks of a stack reserve"),
       json: JSON_FLAG,
     },
   },

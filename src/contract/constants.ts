@@ -154,6 +154,8 @@ export const LIMIT_NAMES = [
   "specifications",
   "images",
   "uploads",
+  "cpus",
+  "memory",
 ] as const;
 export type LimitName = (typeof LIMIT_NAMES)[number];
 

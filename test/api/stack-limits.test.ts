@@ -50,6 +50,18 @@ describe("a change that takes a stack past a limit", () => {
     expect((await client("GET /v1/services"))[0]?.desired).toBe(2_500);
   });
 
+  test.each([
+    [{ cpus: 7 }, "8 reserved CPUs, and the limit is 7"],
+    [{ memory: 100 * MIB }, "101 MiB of reserved memory, and the limit is 100 MiB"],
+  ])("the reservations of a stack's tasks together stay within %j", async (body, message) => {
+    const { client } = await serve();
+    await client("PATCH /v1/limits", { stack: "shop", body });
+    const web = serviceOf("shop", "web", { replicas: 100 });
+    const resources = { ...web.template.resources, reservations: { cpus: 0.07, memoryBytes: MIB, generic: {} } };
+    await deploy(client, stackOf("shop", [{ ...web, template: { ...web.template, resources } }]));
+    expect((await refusal(scale(client, 101))).message).toBe(`stack shop would have ${message}`);
+  });
+
   test("fifty finished tasks that a job can keep count as one task", async () => {
     const { client } = await serve();
     const withHistory = (keptRuns: number) => {

@@ -50,7 +50,10 @@ test("a token's uploads are refused once the token reaches its upload limit, whi
       "the token 'deployer 1' would have 4 MiB of uploaded layers that belong to no image, and the limit is 3 MiB",
   });
   expect(await backend.blobs.sizeOf(layerOf("b").digest)).toBeUndefined();
-  expect((await client("GET /v1/limits")).limits.at(-1)).toMatchObject({ used: 2 * MIB, usedBy: "deployer 1" });
+  expect((await client("GET /v1/limits")).limits.find(({ name }) => name === "uploads")).toMatchObject({
+    used: 2 * MIB,
+    usedBy: "deployer 1",
+  });
   await upload(await clientOf("deployer", "blog"), layerOf("b"));
   await upload(client, layerOf("c", 4));
 });

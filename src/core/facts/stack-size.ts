@@ -78,12 +78,23 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
       sizeOfRecords(state.secretValue, ownValues) +
       sizeOfRecords(state.configFile, configIds),
     images: totalBytes([...blobs.values()]),
+    ...reservationsOf(services),
     history:
       sum(versions, ({ spec }) => sizeOf(spec)) +
       sizeOfRecords(state.secretValue, secretValueIdsOf(versions.map(({ spec }) => spec.template.container))) +
       sizeOfRecords(state.configFile, configsOf(versions, [])) +
       images.length * IMAGE_RECORD_BYTES,
   };
+}
+
+/** Returns what the tasks of the services reserve together. CPUs are rounded up, because limits are whole numbers. */
+export function reservationsOf(
+  services: readonly { readonly spec: ServiceSpec; readonly tasks: number }[],
+): Pick<StackSize, "cpus" | "memory"> {
+  const reserved = (resource: "cpus" | "memoryBytes"): number =>
+    sum(services, ({ spec, tasks }) => tasks * spec.template.resources.reservations[resource]);
+  // Rounding to thousandths first keeps an error of floating point from adding a whole CPU.
+  return { cpus: Math.ceil(Math.round(1_000 * reserved("cpus")) / 1_000), memory: reserved("memoryBytes") };
 }
 
 /** A finished task keeps its record and its container, but needs far less than one that runs. */

@@ -1,4 +1,4 @@
-// Defines the limits that keep one stack or token from filling the coordinator's memory and disk, and finds the value
+// Defines the limits that keep one stack or token from filling the coordinator or reserving the nodes, and finds the value
 // that applies to a stack. Pure.
 
 import type { LimitName } from "../../contract/constants.ts";
@@ -8,6 +8,7 @@ export { LIMIT_NAMES, type LimitName } from "../../contract/constants.ts";
 
 const MIB = 1024 ** 2;
 const GIB = 1024 ** 3;
+const RESERVE_LESS = "use fewer replicas or smaller reservations";
 
 type Limit = {
   readonly defaultValue: number;
@@ -64,6 +65,9 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
     noun: "of uploaded layers that belong to no image",
     remedy: "push a smaller image, finish any interrupted pushes, or wait a day until their layers are deleted",
   },
+  /** This default and the next are above any cluster, because only an admin knows what share a stack should get. */
+  cpus: { defaultValue: 10_000, unit: "count", noun: "reserved CPUs", remedy: RESERVE_LESS },
+  memory: { defaultValue: 100_000 * GIB, unit: "bytes", noun: "of reserved memory", remedy: RESERVE_LESS },
 };
 
 export type LimitValues = { readonly [Name in LimitName]?: number };

@@ -1,10 +1,10 @@
-// Keeps the overlapping runs of jobs within the limits on a stack's tasks and network rules. A deployment counts each
-// job as one run, so the planner must count the further ones. Pure.
+// Keeps the overlapping runs of jobs within the limits on a stack's tasks, network rules and reservations. A deployment
+// counts each job as one run, so the planner must count the further ones. Pure.
 
 import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
-import { countedServices, networkRulesOf, selectorOf } from "../../facts/stack-size.ts";
+import { countedServices, networkRulesOf, reservationsOf, selectorOf } from "../../facts/stack-size.ts";
 import type { ServiceId } from "../../model/ids.ts";
-import { limitOf, LIMITS } from "../../model/limits.ts";
+import { formatAmount, limitOf, LIMITS } from "../../model/limits.ts";
 import type { State } from "../../model/world.ts";
 
 /**
@@ -28,10 +28,11 @@ export function exceededTaskLimit(
     const amounts = {
       tasks: services.reduce((sum, { tasks }) => sum + tasks, 0),
       rules: networkRulesOf(state, isSelected, services),
+      ...reservationsOf(services),
     };
-    for (const name of ["tasks", "rules"] as const) {
+    for (const name of ["tasks", "rules", "cpus", "memory"] as const) {
       const limit = limitOf(cluster?.limits ?? [], name, scope);
-      if (amounts[name] > limit) return `${limit} ${LIMITS[name].noun}`;
+      if (amounts[name] > limit) return `${formatAmount(name, limit)} ${LIMITS[name].noun}`;
     }
   }
   return undefined;
