@@ -9,7 +9,7 @@ import { nodesAroundTasks } from "../facts/nodes.ts";
 import { nodesForTemplates } from "../place/node-constraints.ts";
 import { DavitError } from "../model/errors.ts";
 import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/published-port.ts";
-import { DEFAULT_MESH_PORT, type Listener } from "../model/records.ts";
+import { DEFAULT_MESH_PORT, type Listener, TUNNEL_PORT } from "../model/records.ts";
 import { type Cidr, contains, parseCidr } from "../model/ip-address.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
@@ -92,19 +92,19 @@ function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
 }
 
 /**
- * Returns the ports that programs on the hosts listen on, plus the port of the network between the nodes (the mesh).
+ * Returns the ports that programs on the hosts listen on, plus the ports of the network between the nodes (the mesh).
  * Publishing one of these ports would divert its connections to the service.
  */
 function hostListenerPorts(state: State, specs: readonly ServiceSpec[], hidesPrograms: boolean): readonly UsedPort[] {
   const { cluster: clusters, nodeStatus } = state;
   const [cluster] = clusters.values();
   const pool = cluster === undefined ? undefined : parseCidr(cluster.addressPool);
-  const mesh: UsedPort = {
-    published: cluster?.meshPort ?? DEFAULT_MESH_PORT,
+  const meshPorts = [cluster?.meshPort ?? DEFAULT_MESH_PORT, TUNNEL_PORT].map((published): UsedPort => ({
+    published,
     protocol: "udp",
     usedByText: "used by the network between the nodes",
     hint: "publish another port",
-  };
+  }));
   const templates = specs.map(({ template }) => template);
   // A site publishes only the ports of services that run there.
   const tasks = nodesForTemplates(state, templates).map(({ id }) => ({ nodeId: id }));
@@ -117,7 +117,7 @@ function hostListenerPorts(state: State, specs: readonly ServiceSpec[], hidesPro
         return { ...bindingOf(listener), usedByText: `in use on ${name}${process}`, node: name };
       });
   });
-  return [mesh, ...nodePorts];
+  return [...meshPorts, ...nodePorts];
 }
 
 /**

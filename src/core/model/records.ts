@@ -116,6 +116,8 @@ export type FormerName = {
 };
 
 export const DEFAULT_MESH_PORT = 51_820;
+/** The UDP port of the outer packets of the VXLAN tunnel between nodes. */
+export const TUNNEL_PORT = 7373;
 
 // --- services
 

@@ -1,6 +1,7 @@
 // Plans what a host needs for the cluster network besides Docker: tools to install with its package manager, and rules
 // to add to its own firewall. Has no side effects.
 
+import { TUNNEL_PORT } from "../../core/model/records.ts";
 import type { HostFacts } from "./facts.ts";
 
 /** A program that the agent runs, and its package name in apt and dnf. */
@@ -77,7 +78,8 @@ export type FirewallPlan = {
  * undefined if no firewall is active.
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
-  const port = mesh.encryption === "wireguard" ? mesh.port : VXLAN_PORT;
+  // Without encryption, nodes send VXLAN packets to each other directly.
+  const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;
   const description = `port ${port}/udp for the mesh, all traffic on the mesh interfaces, and DNS (port 53) for containers`;
   if (facts.firewalls.includes("ufw")) {
     const comment = ["comment", FIREWALL_RULE_NAME];
@@ -110,5 +112,3 @@ export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan
 
 const MESH_INTERFACES = ["davit-wg", "davit-vx"];
 const BRIDGE = "davit0";
-/** Without encryption, nodes send VXLAN packets to each other directly. */
-export const VXLAN_PORT = 7_373;

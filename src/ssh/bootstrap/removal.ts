@@ -3,6 +3,7 @@
 // needs only the cluster's key, not `sudo` or the user's key, and works even if the agent is down.
 
 import { IMAGE_VOLUME_PREFIX } from "../../core/model/mounts.ts";
+import { TUNNEL_PORT } from "../../core/model/records.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
 import {
   AGENT_BINARY,
@@ -22,7 +23,7 @@ import {
 } from "../paths.ts";
 import { withVariables } from "../script.ts";
 import removeScript from "../scripts/remove.sh" with { type: "text" };
-import { FIREWALL_RULE_NAME, VXLAN_PORT } from "./network-plan.ts";
+import { FIREWALL_RULE_NAME } from "./network-plan.ts";
 
 export const REMOVAL_SCRIPT_FILE = `${AGENT_DIR}/remove`;
 export const REMOVAL_SERVICE_NAME = "davit-remove.service";
@@ -61,7 +62,7 @@ export const REMOVAL_SCRIPT = withVariables(removeScript, {
   SESSIONS_FILE: SESSION_DROP_IN_FILE,
   STATE_BACKUPS_DIR: `${STATE_DIR}/${STATE_BACKUPS_FOLDER}`,
   STATE_DIR,
-  TUNNEL_PORT: VXLAN_PORT,
+  TUNNEL_PORT,
   UNIT: AGENT_UNIT_NAME,
   UNIT_FILE,
   USER_HOME,

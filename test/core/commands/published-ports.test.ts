@@ -116,9 +116,10 @@ describe("published ports", () => {
     expect(refused(port(22)).hint).toContain("on n1 and n2, or publish another port");
     expect(refused(port(5_432)).message).toBe("cannot publish the ports of one_web: port 5432/tcp is in use on n2");
     expect(refused(port(5_432, 5_432, { hostIp: "127.0.0.1" })).message).toContain("in use on n2");
-    expect(refused(port(51_820, 51_820, { protocol: "udp" })).message).toContain(
-      "is used by the network between the nodes",
-    );
+    for (const number of [51_820, 7_373])
+      expect(refused(port(number, number, { protocol: "udp" })).message).toContain(
+        "is used by the network between the nodes",
+      );
     expect(state.service.size).toBe(0);
     deploy(state, "one", {
       web: [port(22, 23), port(22, 22, { protocol: "udp" }), port(5_432, 5_432, { hostIp: "10.0.0.1" })],

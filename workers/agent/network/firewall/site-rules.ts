@@ -2,10 +2,11 @@
 // connections only from its tasks, under the usual network rules, and to the port for measurements. WireGuard ensures
 // that its packets have its own source addresses, also through the relay. Pure.
 
+import { TUNNEL_PORT } from "../../../../src/core/model/records.ts";
 import type { MeshNode, ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { ECHO_PORT } from "../check/echo-server.ts";
-import { PUBLISHED_MARK, TUNNEL_PORT, VXLAN_LINK, WIREGUARD_LINK } from "../mesh/names.ts";
+import { PUBLISHED_MARK, VXLAN_LINK, WIREGUARD_LINK } from "../mesh/names.ts";
 import { EDGE_TUNNEL_MARK } from "./names.ts";
 import { hex, type NodeAddresses } from "./rule-inputs.ts";
 

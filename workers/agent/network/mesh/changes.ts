@@ -2,6 +2,7 @@
 // mesh is the network between nodes. The lists are empty if nothing differs. For an empty state, the commands create
 // the whole mesh. The mesh's systemd unit uses those commands to start the mesh without the agent. Pure.
 
+import { TUNNEL_PORT } from "../../../../src/core/model/records.ts";
 import {
   FIRST_RULE_PRIORITY,
   LAST_RULE_PRIORITY,
@@ -9,7 +10,6 @@ import {
   ROUTE_PROTOCOL,
   VXLAN_ID,
   VXLAN_LINK,
-  TUNNEL_PORT,
 } from "./names.ts";
 import type { MeshPlan } from "./plan-mesh.ts";
 import type { LinkState, MeshState, WireguardState } from "./read-state.ts";

@@ -8,8 +8,6 @@ export const WIREGUARD_LINK = "davit-wg";
  */
 export const VXLAN_LINK = "davit-vx";
 export const VXLAN_ID = 7373;
-/** UDP port of the tunnel's outer packets. */
-export const TUNNEL_PORT = 7373;
 /**
  * The routing table for connections that entered this node through a published port. Each peer has a table too. If a
  * connection entered the cluster at the peer with node number J, its replies use table `FIRST_ROUTING_TABLE + J`.

@@ -4,6 +4,7 @@
 // encryption off, all traffic uses the tunnel directly on the hosts' network. Nodes of
 // different sites are peers only if one of them is a gateway. Pure.
 
+import { TUNNEL_PORT } from "../../../../src/core/model/records.ts";
 import {
   type MeshPath,
   MTU_BETWEEN_SITES,
@@ -21,7 +22,6 @@ import {
   PEER_MASK,
   PUBLISHED_MARK,
   VXLAN_LINK,
-  TUNNEL_PORT,
   tunnelMacAddress,
 } from "./names.ts";
 
