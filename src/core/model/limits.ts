@@ -1,5 +1,5 @@
-// Defines the limits that keep one stack or token from filling the coordinator or reserving the nodes, and finds the value
-// that applies to a stack. Pure.
+// Defines the limits that keep one stack or token from filling the coordinator or reserving the nodes, and finds the
+// value that applies to a stack. Pure.
 
 import type { LimitName } from "../../contract/constants.ts";
 import { matchesStack } from "./stack-name.ts";
