@@ -78,9 +78,13 @@ test("a confined token sees why its volume cannot be backed up, although the pas
 });
 
 describe.each([
-  ["sftp:ann@nas.test:/b", { ssh_key: "ci_key" }],
-  ["s3:https://store.test/b", { secret_env: { AWS_ACCESS_KEY_ID: "ci_key", AWS_SECRET_ACCESS_KEY: "ci_key" } }],
-])("a confined token's backup to %s", (repository, keys) => {
+  ["sftp:ann@nas.test:/b", { ssh_key: "ci_key" }, "set repository and ssh_key"],
+  [
+    "s3:https://store.test/b",
+    { secret_env: { AWS_ACCESS_KEY_ID: "ci_key", AWS_SECRET_ACCESS_KEY: "ci_key" } },
+    "set repository in x-davit.backup, and secret_env",
+  ],
+])("a confined token's backup to %s", (repository, keys, remedy) => {
   async function withKey() {
     const serving = await setUp();
     await grant(serving, "ci", `backup=${repository}`);
@@ -102,12 +106,12 @@ describe.each([
     await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
     backend.run(30_000);
     const request = () => ci("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository } });
-    expect(await forbidden(request())).toContain("set repository");
+    expect(await forbidden(request())).toContain(remedy);
     const { state } = backend.model;
     const { id } = [...state.volume.values()].find(({ name }) => name === "ci_d") ?? expect.fail("no volume");
     const settings = stack(MOUNTS_D, backup({ repository, ...keys })).volumes[0]?.backup;
     state.volumeBackup.set(id, { id, usedSettings: { ...settings, repository, password: "ci_key" } });
-    expect(await forbidden(request())).toContain("set repository");
+    expect(await forbidden(request())).toContain(remedy);
   });
 });
 
