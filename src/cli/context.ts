@@ -24,7 +24,7 @@ export interface Terminal {
   /** True if standard input and output are both a terminal. */
   readonly isInteractive: boolean;
   /** Whether each output stream goes to a terminal. */
-  readonly shows: Readonly<Record<StreamName, boolean>>;
+  readonly isTty: Readonly<Record<StreamName, boolean>>;
   size(): { readonly columns: number; readonly rows: number };
   onResize(listener: () => void): () => void;
   /** Enables raw mode, which passes on every key, including Ctrl-C. Returns a function that disables it. */

@@ -98,7 +98,7 @@ function hasColor(stream: StreamName): boolean {
 function processTerminal(writeOut: WriteOut): Terminal {
   return {
     isInteractive: process.stdin.isTTY && process.stdout.isTTY,
-    shows: { stdout: process.stdout.isTTY, stderr: process.stderr.isTTY },
+    isTty: { stdout: process.stdout.isTTY, stderr: process.stderr.isTTY },
     size: () => {
       const stream = process.stdout.isTTY ? process.stdout : process.stderr;
       return {

@@ -154,7 +154,7 @@ export class Harness {
     const told = (event: string) => () => void this.terminalEvents.push(event);
     return {
       isInteractive: this.#options.isTerminal ?? false,
-      shows: { stdout: this.#options.isTerminal ?? false, stderr: this.#options.isTerminal ?? false },
+      isTty: { stdout: this.#options.isTerminal ?? false, stderr: this.#options.isTerminal ?? false },
       size: () => this.#options.size ?? { columns: 80, rows: 24 },
       onResize: (resized) => ((this.onResized = resized), told("resize off")),
       enableRawMode: () => (told("raw on")(), told("raw off")),

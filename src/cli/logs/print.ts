@@ -75,10 +75,13 @@ function printLogMessage(context: CliContext, message: LogMessage, flags: LogFla
     return printInfo(context, `davit: ${message.node === undefined ? "" : "warning: "}${message.message}`);
   const paint = createColorizer(context.hasColor[message.stream] && !flags.noColor);
   const prefix = flags.noLogPrefix ? "" : `${paint("quiet", sanitize(linePrefixOf(message, flags)))} `;
-  const output = context.terminal.shows[message.stream] ? sanitizeKeepingStyles(message.text) : message.text;
-  const text = origin === "container" ? output : sanitize(message.text);
+  const text = origin === "container" ? containerTextOf(context, message) : sanitize(message.text);
   const line = `${prefix}${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
   context.terminal.write(message.stream, new TextEncoder().encode(line));
+}
+
+function containerTextOf({ terminal }: CliContext, { stream, text }: LogLine): string {
+  return terminal.isTty[stream] ? sanitizeKeepingStyles(text) : text;
 }
 
 /**
