@@ -449,7 +449,7 @@ export class VolumeBackupController extends Controller {
     };
     const target = this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
     checkKeysAreNotEmpty(state, volume, target.secrets);
-    // davit knows whose a volume's own repository is. One that is only restored from may be any customer's.
+    // A volume's own repository is trusted unless its stack has a confined token. One from `--from` may be anybody's.
     const isUntrusted = target.isUntrusted === true && hasConfinedWriter(state, volume.stack);
     return { ...target, lastBackup, isUntrusted };
   }

@@ -13,7 +13,7 @@ import { StackScope } from "./stack-scope.ts";
 
 /**
  * Makes a command throw `conflict` if it gives a token's service a new value of a secret that is not granted. It must
- * wrap `guardTokenContent`, which records whose a new version is.
+ * wrap `guardTokenContent`, which marks the new versions that come from a confined token.
  */
 export function guardSecretValues<Result>(command: Command<Result>): Command<Result> {
   return (before, context) => {
