@@ -22,6 +22,7 @@ import { loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
 import { AuditLogController } from "../../src/coordinator/audit-log-controller.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { State } from "../../src/core/model/world.ts";
+import type { PairRecord } from "../../src/core/pair/pair-record.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
 import { openStore } from "../../src/store/open.ts";
 import { createNextRunCalculator } from "../../src/system/calendar.ts";
@@ -52,6 +53,7 @@ export type OpenedRelease = {
   readonly client: DavitClient;
   readonly socketPath: string;
   readonly state: State;
+  readonly pairRecord: PairRecord | undefined;
   readonly decrypt: (encrypted: string) => string;
 };
 
@@ -141,5 +143,12 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     await store.close();
     rmSync(dataDir, { recursive: true, force: true });
   });
-  return { client: createClient({ kind: "socket", socketPath }), socketPath, state: queue.state, decrypt: opened };
+  const { row: pairRecord } = await store.head();
+  return {
+    client: createClient({ kind: "socket", socketPath }),
+    socketPath,
+    state: queue.state,
+    pairRecord,
+    decrypt: opened,
+  };
 }

@@ -10,13 +10,16 @@ import { gzipSync } from "node:zlib";
 import { Database } from "bun:sqlite";
 import type { RolloutView } from "../../src/contract/rollouts.ts";
 import type { VolumeView } from "../../src/contract/volumes.ts";
+import { MEMBER_FILE } from "../../src/core/pair/pair-record.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "../../src/ssh/paths.ts";
 import { acmeServerOf, startAcmeServer } from "../lab/acme-server.ts";
 import { cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../lab/cluster.ts";
 import { testLab } from "../lab/lab.ts";
+import { InstalledCoordinator } from "../lab/pair-cluster.ts";
 import { runOrThrow } from "../lab/run-command.ts";
 import { SECRETS, writeBlobs } from "./recorded-files.ts";
 
-const FILES = ["davit.db", "secret.key"] as const;
+const FILES = ["davit.db", "secret.key", MEMBER_FILE] as const;
 /** Larger layers would bloat the repository. Their images are recorded as after a restore: without layers. */
 const MAX_BLOB_BYTES = 64 * 1024;
 
@@ -31,7 +34,12 @@ await lab.run("prepare", "quiet");
 const dataDir = mkdtempSync(join(lab.directory, "data-"));
 const recorded = new CoordinatorProcess(dataDir, options, binary);
 try {
-  await fill(recorded);
+  const installed = await install(binary);
+  await fill(installed);
+  await addTenant(installed);
+  await addStandby(installed, binary);
+  await cutPowerDuringMove(installed);
+  await recorded.start();
   await leaveUnfinished(recorded);
   await freeAddress(recorded);
 } finally {
@@ -50,13 +58,27 @@ function saveJson(name: string, value: unknown): void {
   save(name, JSON.stringify(value));
 }
 
+/** Installs the coordinator on n1, and joins n1, n2 and the edge node e1. */
+async function install(program: string): Promise<InstalledCoordinator> {
+  const nodes = await lab.up(2, "ready");
+  await lab.addSite("branch", "ready", "e1");
+  await lab.localApt(...nodes, "e1");
+  await lab.registryUp();
+  for (const node of nodes) {
+    await lab.copy(program, node, AGENT_BINARY);
+    await lab.copy(caFile, node, caFile);
+  }
+  await lab.on("n1", `${AGENT_BINARY} install ${options.join(" ")}`);
+  const coordinator = new InstalledCoordinator(lab, ["n1"], program);
+  await joinNodes(lab, coordinator, nodes);
+  await coordinator.must(["node", "update", "n1", "--gateway", lab.ip("n1")]);
+  await lab.copy(program, "e1", "/usr/local/bin/davit");
+  await lab.on("e1", `davit join ${await coordinator.must(["node", "invite", "e1", "--site", "branch"])}`);
+  return coordinator;
+}
+
 /** Creates a record of every kind through the CLI, as a user would. */
 async function fill(coordinator: CoordinatorProcess): Promise<void> {
-  const nodes = await lab.up(2, "ready");
-  await lab.localApt(...nodes);
-  await lab.registryUp();
-  await coordinator.start();
-  await joinNodes(lab, coordinator, nodes);
   await startAcmeServer(lab, { hosts: `${lab.ip("n1")} shop.example.com` });
   const run = (...argv: string[]): Promise<string> => coordinator.must(argv, { env: { REGISTRY: lab.registry } });
   const user = ["--username", "reader", "--password-stdin"];
@@ -89,9 +111,34 @@ async function fill(coordinator: CoordinatorProcess): Promise<void> {
   const old = { services: { db: { image: `${lab.registry}/web:v1`, volumes: ["data:/data"] } }, volumes: { data: {} } };
   await coordinator.must(["deploy", "-f", "-", "--name", "old"], { stdin: JSON.stringify(old) });
   await run("stack", "rm", "old");
+}
+
+/** Adds the stack `blog` with a confined token, a grant and a limit. A move of its volume leaves old data. */
+async function addTenant(coordinator: CoordinatorProcess): Promise<void> {
+  await coordinator.must(["token", "create", "blog-ci", "--stack", "blog", "--confined"]);
+  await coordinator.must(["grant", "add", "blog", "host=blog.example.com"]);
+  await coordinator.must(["limits", "--stack", "blog", "--tasks", "20"]);
+  const db = { image: `${lab.registry}/web:v1`, stop_grace_period: "1s", volumes: ["posts:/posts"] };
+  const stdin = JSON.stringify({ services: { db }, volumes: { posts: {} } });
+  await coordinator.must(["deploy", "-f", "-", "--name", "blog"], { stdin });
+  await coordinator.must(["exec", "blog_db", "touch", "/posts/first"]);
+  await coordinator.must(["volume", "move", "blog_posts", await nodeWithout(coordinator, "blog_posts")]);
+}
+
+async function nodeWithout(coordinator: CoordinatorProcess, volume: string): Promise<string> {
+  const { nodes } = await coordinator.get<VolumeView>(`/v1/volumes/${volume}`);
+  return nodes.includes("n1") ? "n2" : "n1";
+}
+
+/** Adds a standby and stops it. The primary then continues alone, so its data can be opened without the hosts. */
+async function addStandby(coordinator: InstalledCoordinator, program: string): Promise<void> {
   await lab.add("n3", "ready");
   await lab.localApt("n3");
+  await lab.copy(program, "n3", AGENT_BINARY);
   await joinNodes(lab, coordinator, ["n3"]);
+  await coordinator.must(["standby", "add", "n2"], { timeoutMs: 300_000 });
+  await new InstalledCoordinator(lab, ["n2"]).stop();
+  await waitUntil("the primary continues alone", 60_000, async () => (await coordinator.view())?.isPaired === false);
 }
 
 /** Pushes `app:1`, which a service runs, and `notes:1`, which is small enough to be recorded with its layer. */
@@ -107,13 +154,20 @@ async function pushImages(coordinator: CoordinatorProcess): Promise<void> {
   }
 }
 
-/** Starts a move, a deletion and a removal. Their records stay, because the hosts are destroyed before the work is done. */
-async function leaveUnfinished(coordinator: CoordinatorProcess): Promise<void> {
-  const { nodes } = await coordinator.get<VolumeView>("/v1/volumes/shop_data");
+/** Starts a move, cuts the power of all hosts, and copies the primary's data to this machine. */
+async function cutPowerDuringMove(coordinator: CoordinatorProcess): Promise<void> {
   // The added latency keeps the move from finishing before the hosts are destroyed.
   await lab.shape("n1", 300);
-  await coordinator.must(["volume", "move", "shop_data", nodes.includes("n1") ? "n2" : "n1", "--detach"]);
-  await lab.down();
+  await coordinator.must(["volume", "move", "shop_data", await nodeWithout(coordinator, "shop_data"), "--detach"]);
+  await lab.crash("n1");
+  const from = join(lab.directory, "hosts", "n1", "root", INSTALLED_DATA_DIR);
+  for (const name of [...FILES, "davit.db-wal", "images"])
+    cpSync(join(from, name), join(dataDir, name), { recursive: true });
+  await lab.destroy("n1", "n2", "n3", "e1");
+}
+
+/** Starts a deletion and a removal. Their records stay, because the hosts are gone. */
+async function leaveUnfinished(coordinator: CoordinatorProcess): Promise<void> {
   await coordinator.must(["volume", "rm", "old_data", "--detach"]);
   await coordinator.must(["node", "rm", "n3", "--force", "--yes"]);
 }
@@ -197,6 +251,9 @@ async function readablePaths(coordinator: CoordinatorProcess, paths: readonly st
     "images",
     "volume-deletions",
     "removed-nodes",
+    "grants",
+    "sites",
+    "limits",
   ];
   return [...[...plain, ...more].map((name) => `/v1/${name}`).filter((path) => paths.includes(path)), ...found];
 }

@@ -146,3 +146,23 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     expect(cli.stdout).toMatch(/https:\/\/hello\.example\.com.* shop_hello +shop_hello-scheduled/);
   });
 });
+
+describe.each(RELEASES.filter((release) => Bun.semver.order(release, "0.3.0") >= 0))("release %s", (release) => {
+  test("a cluster of an earlier release keeps its standby and its edge node", async () => {
+    const { client, pairRecord } = await openRecorded(release);
+    const nodes = Object.fromEntries((await client("GET /v1/nodes")).map((node) => [node.name, node]));
+    expect(pairRecord).toMatchObject({ primary: nodes["n1"]?.id, standby: nodes["n2"]?.id });
+    expect(nodes["e1"]?.edge).toBeDefined();
+  });
+
+  test.each([
+    ["confined token", ["token", "ls"], /blog-ci .*confined/],
+    ["grant", ["grant", "ls"], /blog .*blog\.example\.com/],
+    ["old data", ["volume", "inspect", "blog_posts", "--json"], /"oldOn"/],
+    ["program", ["service", "ls"], /shop_worker .*program/],
+  ])("the %s of an earlier release is still listed", async (_, argv, line) => {
+    const cli = new Harness({ client: (await openRecorded(release)).client });
+    expect(await cli.run(...argv), cli.stderr).toBe(0);
+    expect(cli.stdout).toMatch(line);
+  });
+});
