@@ -15,7 +15,7 @@ import type { StoredVote, VoteAction } from "../pair/vote-store.ts";
  * The protocol version of this build. It increases with each feature that older agents would misread (see
  * agent-features.ts). An agent reports its own version in `NodeStatus.protocol`.
  */
-export const PROTOCOL_VERSION = 8;
+export const PROTOCOL_VERSION = 9;
 /**
  * The version of the handshake. Both sides refuse any other. It changes only if sessions with older versions become
  * impossible.

@@ -17,7 +17,7 @@ import { type CommandOptions, type CommandResult, runCommand } from "../run-comm
 import { pushTalker } from "../talker-image.ts";
 
 const NODES = ["n1", "n2"] as const;
-const LAST_RELEASE = "0.2.0";
+const LAST_RELEASE = "0.3.0";
 const PORT = 8_100;
 const HOST = "shop.test";
 
@@ -210,21 +210,25 @@ test("a cluster is upgraded from the last release and downgraded again without a
   });
 }, 900_000);
 
-test("a host with version 0.1.0 is upgraded and downgraded again without a restarted container", async () => {
-  const old = await buildOldVersion("0.1.0");
-  await cleanLab(lab);
-  await lab.up(1, "ready");
-  await Promise.all([lab.registryUp(), startOld(old, ["n1"])]);
-  const image = `${lab.registry}/web:v1`;
-  await deployShop(old, image);
-  const before = await containers(["n1"]);
-  // the new CLI sends no fields that the old coordinator would reject
-  const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
-  await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
-  await must(BINARY, ["upgrade", "--yes"]);
-  expect(await versions()).toEqual([manifest.version, manifest.version]);
-  expect(await deployShop(BINARY, image)).toContain("nothing to change");
-  await must(BINARY, ["upgrade", "--back", "--yes"]);
-  expect(await versions()).toEqual(["0.1.0", "0.1.0"]);
-  expect(await containers(["n1"])).toEqual(before);
-}, 600_000);
+test.each(["0.1.0", "0.2.0"] as const)(
+  "a host with version %s is upgraded and downgraded again without a restarted container",
+  async (version) => {
+    const old = await buildOldVersion(version);
+    await cleanLab(lab);
+    await lab.up(1, "ready");
+    await Promise.all([lab.registryUp(), startOld(old, ["n1"])]);
+    const image = `${lab.registry}/web:v1`;
+    await deployShop(old, image);
+    const before = await containers(["n1"]);
+    // the new CLI sends no fields that the old coordinator would reject
+    const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
+    await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
+    await must(BINARY, ["upgrade", "--yes"]);
+    expect(await versions()).toEqual([manifest.version, manifest.version]);
+    expect(await deployShop(BINARY, image)).toContain("nothing to change");
+    await must(BINARY, ["upgrade", "--back", "--yes"]);
+    expect(await versions()).toEqual([version, version]);
+    expect(await containers(["n1"])).toEqual(before);
+  },
+  600_000,
+);
