@@ -163,7 +163,7 @@ test("a token is reported as a problem from two weeks before its expiry until it
   backend.model.nowMs += 2 * DAY_MS;
   const [expiring] = await problemsOf(serving);
   expect(expiring).toMatchObject({ kind: "token_expiring", subject: { kind: "token", name: "ci" } });
-  expect(expiring?.remedy).toContain("davit token create ci --role deployer --stack shop");
+  expect(expiring?.remedy).toContain("davit token create ci.v2 --role deployer --stack shop");
   backend.model.nowMs += 14 * DAY_MS;
   expect(await problemsOf(serving)).toMatchObject([{ id: expiring?.id, summary: "has expired" }]);
   await client("DELETE /v1/tokens/{ref}", { ref: "ci" });
@@ -174,7 +174,7 @@ test("the suggested command for replacing an expiring stack-confined token creat
   const serving = await serveShop(WEB);
   await serving.client("POST /v1/tokens", { body: { name: "ci", role: "deployer", stack: "pr*", confined: true } });
   serving.backend.model.nowMs += 80 * DAY_MS;
-  expect((await problemsOf(serving))[0]?.remedy).toContain("create ci --role deployer --stack 'pr*' --confined");
+  expect((await problemsOf(serving))[0]?.remedy).toContain("create ci.v2 --role deployer --stack 'pr*' --confined");
 });
 
 test("the coordinator's disk is reported as a problem when it is nearly full or a write fails, until space is freed", async () => {

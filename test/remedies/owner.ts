@@ -21,6 +21,11 @@ export type PasteOptions = HarnessOptions & {
   readonly work?: () => void | Promise<void>;
   /** The number of commands in the remedy, if it has several steps. All are run, in order. Default: 1. */
   readonly steps?: number;
+  /**
+   * For a remedy that depends on what only the owner knows, such as whether a host comes back. It must then have two
+   * commands, and the one that contains this text is run.
+   */
+  readonly choice?: string;
 };
 
 export async function problemsOf({ client }: Serving): Promise<readonly ClusterProblem[]> {
@@ -53,9 +58,11 @@ export async function paste(serving: Serving, command: string, options: PasteOpt
 export async function pasteRemedy(serving: Serving, kind: Kind, options: PasteOptions = {}): Promise<string> {
   const { remedy } = await problemOf(serving, kind);
   const commands = commandsIn(remedy);
-  expect(commands, `the commands in: ${remedy}`).toHaveLength(options.steps ?? 1);
+  expect(commands, `the commands in: ${remedy}`).toHaveLength(options.steps ?? (options.choice === undefined ? 1 : 2));
+  const chosen = commands.filter((command) => command.includes(options.choice ?? ""));
+  expect(chosen, `${options.choice} in: ${remedy}`).not.toEqual([]);
   let output = "";
-  for (const command of commands) output += await paste(serving, command, options);
+  for (const command of chosen) output += await paste(serving, command, options);
   return output;
 }
 

@@ -4,9 +4,10 @@
 
 import type { StackGrantsView } from "../../contract/grants.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
-import { isActiveToken } from "../commands/tokens.ts";
+import { DEFAULT_TOKEN_LIFETIME_S, isActiveToken } from "../commands/tokens.ts";
 import { countsInOldTasks, renderGrants } from "../model/grants.ts";
 import type { UserToken } from "../model/records.ts";
+import { quoteWord } from "../model/shell-word.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
@@ -17,22 +18,20 @@ const SHORT_LIFETIME_MS = 7 * DAY_MS;
 const EXPIRY_WARNING_MS = 14 * DAY_MS;
 /** How long an expired token is reported. If nobody has replaced it by then, nobody needs it. */
 const EXPIRED_WARNING_MS = 7 * DAY_MS;
+/** Leaves room for a number in the 63 characters of a name. */
+const MAX_BASE_NAME_LENGTH = 57;
 
 export function tokenProblems(tokens: readonly UserToken[], nowMs: number): readonly ClusterProblem[] {
-  const isReplaced = ({ name, createdAtMs }: UserToken): boolean =>
-    tokens.some((other) => other.name === name && other.createdAtMs > createdAtMs);
   return tokens
-    .filter((token) => isNearExpiry(token, nowMs) && !isReplaced(token))
+    .filter((token) => isNearExpiry(token, nowMs) && !tokens.some((other) => replaces(other, token)))
     .map((token) => {
-      const { name, expiresAtMs } = token;
-      const quotedName = name.includes(" ") ? `'${name}'` : name;
-      const remainingMs = expiresAtMs - nowMs;
+      const remainingMs = token.expiresAtMs - nowMs;
       return createProblem(subjectOf("token", token), {
         kind: "token_expiring",
         severity: "warning",
         summary: remainingMs > 0 ? "expires soon" : "has expired",
         reason: remainingMs > 0 ? `it is valid for ${formatDays(remainingMs)}` : "requests with it are refused",
-        remedy: `Run davit token revoke ${quotedName}. If it is still needed, then run davit token create ${quotedName} ${creationFlags(token)}, and give the new token to its users.`,
+        remedy: `Run davit token create ${quoteWord(successorName(token, tokens, nowMs))} ${rightsFlags(token)}${lifetimeFlag(token)}, and give the new token to its users. If nobody needs it, revoke it instead.`,
       });
     });
 }
@@ -57,7 +56,7 @@ export function grantProblems(
             severity: "warning",
             summary: `cannot start or open the containers of ${stack}`,
             reason: `the token is confined, and the stack has settings that are not granted: ${missing.join(", ")}`,
-            remedy: `${missing.some(countsInOldTasks) ? "Remove the services that have these settings with davit service rm, and deploy without them" : `Deploy ${stack} without these settings`}, or let an admin run davit grant add ${stack} ${renderGrants(missing)}`,
+            remedy: `${missing.some(countsInOldTasks) ? "Remove the services that have these settings, and deploy without them" : `Deploy ${stack} without these settings`}, or let an admin run davit grant add ${stack} ${renderGrants(missing)}`,
             grants: missing,
           },
           stack,
@@ -66,9 +65,39 @@ export function grantProblems(
   );
 }
 
-function creationFlags({ role, stack, confined }: UserToken): string {
-  const quotedStack = stack?.endsWith("*") === true ? `'${stack}'` : stack;
-  return `--role ${role}${quotedStack === undefined ? "" : ` --stack ${quotedStack}`}${confined ? " --confined" : ""}`;
+/**
+ * Returns a free name, such as ci.v2 after ci. Revoking the token first would free its own name, but would lock its users
+ * out, and the admin who runs the command may be one of them.
+ */
+function successorName(token: UserToken, tokens: readonly UserToken[], nowMs: number): string {
+  const taken = new Set(tokens.filter((other) => isActiveToken(other, nowMs)).map(({ name }) => name));
+  let { name } = token;
+  for (let number = 2; taken.has(name); number++) name = `${baseName(token)}.v${number}`;
+  return name;
+}
+
+function baseName({ name }: UserToken): string {
+  return name.replace(/\.v\d+$/, "").slice(0, MAX_BASE_NAME_LENGTH);
+}
+
+/** A token with another number counts only if it was created during the warning, and has the same rights. */
+function replaces(newer: UserToken, token: UserToken): boolean {
+  if (newer.name === token.name) return newer.createdAtMs > token.createdAtMs;
+  return (
+    baseName(newer) === baseName(token) &&
+    rightsFlags(newer) === rightsFlags(token) &&
+    newer.revokedAtMs === undefined &&
+    isNearExpiry(token, newer.createdAtMs)
+  );
+}
+
+function lifetimeFlag({ createdAtMs, expiresAtMs }: UserToken): string {
+  const lifetimeMs = expiresAtMs - createdAtMs;
+  return lifetimeMs === DEFAULT_TOKEN_LIFETIME_S * 1_000 ? "" : ` --expires ${Math.ceil(lifetimeMs / DAY_MS)}d`;
+}
+
+function rightsFlags({ role, stack, confined }: UserToken): string {
+  return `--role ${role}${stack === undefined ? "" : ` --stack ${quoteWord(stack)}`}${confined ? " --confined" : ""}`;
 }
 
 function isNearExpiry({ createdAtMs, expiresAtMs, revokedAtMs }: UserToken, nowMs: number): boolean {
