@@ -42,7 +42,7 @@ import { optionalField } from "./view-helpers.ts";
 
 const PLACEMENT_HINT =
   "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that meets these requirements";
-const EXIT_HINT = "read the task's logs, then correct the service's image, command or settings";
+const EXIT_HINT = "correct the service's image, command or settings";
 
 type Rule = {
   readonly applies: (task: Task, status: TaskStatus | undefined, world: World) => boolean;
@@ -63,7 +63,7 @@ const RULES: readonly Rule[] = [
   {
     applies: (task, _, world) => isOnLostNode(world, task),
     cause: "node_lost",
-    hint: "bring the node back. If it is gone for good, run davit node confirm-dead NODE",
+    hint: "bring the node back",
   },
   {
     applies: ({ nodeId, waitReason, waitsFor }) =>
@@ -92,7 +92,7 @@ const RULES: readonly Rule[] = [
       isImageFailure(failureCauseOf(status)) &&
       isClusterImage(templateOf(state, task)?.container.image ?? ""),
     cause: "image",
-    hint: "the image is one that the cluster stores. If it is missing there, send it again with davit deploy --build or davit image push",
+    hint: "the image is one that the cluster stores. If davit image ls shows that it is missing, push it again, or repeat the deployment that built it",
   },
   {
     applies: (_, status) => hasFailed(status) && isImageFailure(failureCauseOf(status)),
@@ -112,7 +112,7 @@ const RULES: readonly Rule[] = [
   {
     applies: (_, status) => status?.healthy === false || failureCauseOf(status) === "health_check",
     cause: "health_check",
-    hint: "read the task's logs, then correct the program or its health check",
+    hint: "correct the program or its health check",
   },
   {
     applies: (_, status) => hasFailed(status) || status?.state === "complete",
@@ -183,7 +183,7 @@ function liveTaskProblem(
     return {
       cause,
       reason,
-      hint: isUpdateHalted ? `${hint}. Or roll back: davit service rollback ${service.name}` : hint,
+      hint: isUpdateHalted ? `${hint}. ${service.isRollback ? "Then" : "Or"} ${haltedUpdateHint(service)}` : hint,
       taskId: task.id,
       ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, template) : undefined),
     };
@@ -201,9 +201,16 @@ function liveTaskProblem(
     ? {
         cause: "update_paused",
         reason: state.rollout.get(service.id)?.message ?? "",
-        hint: `deploy a corrected version, or roll back: davit service rollback ${service.name}. If the cause is gone, run davit rollout resume ${service.name}`,
+        hint: `${service.isRollback ? "remove the cause, and" : "deploy a corrected version, or"} ${haltedUpdateHint(service)}`,
       }
     : undefined;
+}
+
+/** A rollback that has failed is not rolled back, because that leads to the version that was given up. */
+function haltedUpdateHint({ name, isRollback }: Service): string {
+  return isRollback
+    ? `continue the rollback: davit rollout resume ${name}`
+    : `roll back: davit service rollback ${name}`;
 }
 
 /**
@@ -269,7 +276,7 @@ function slowStartProblem(
   return {
     cause: "slow_start",
     reason: `${name}: it is still ${state === "running" ? "not healthy" : state} after ${formatRoundedDuration(deadlineMs)}${reason === "" ? "" : `: ${reason}`}`,
-    hint: "read the task's logs. If it has none, check that its node can download the image",
+    hint: `read the logs (davit service logs ${version.spec.name}). If the task has none, check that its node can download the image`,
     taskId: task.id,
   };
 }
@@ -302,9 +309,13 @@ function firstTaskProblem(
 /** Completes a rule's hint with the nodes and commands that apply to this task. */
 function taskHint(world: World, service: Service, task: Task, { cause, hint }: Omit<Rule, "applies">): string {
   if (cause === "placement") return placementHint(world, service, task);
+  if (cause === "node_lost")
+    return `${hint}. If it is gone for good, run davit node confirm-dead ${world.state.node.get(task.nodeId ?? "")?.name}`;
+  if (cause !== "exit" && cause !== "health_check") return hint;
   const isLeftStoppedByPolicy =
     hasTerminated(world.state.taskStatus.get(task.id)) && !hasExhaustedRetries(world.state, task);
-  if (!isLeftStoppedByPolicy || (cause !== "exit" && cause !== "health_check")) return hint;
+  if (!isLeftStoppedByPolicy || hasFailedUpdate(world, service))
+    return `read the logs (davit service logs ${service.name}), then ${hint}`;
   return `its restart policy does not start it again. Read its logs (davit service logs ${service.name}), remove the cause, and run davit service restart ${service.name}`;
 }
 

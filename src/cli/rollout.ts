@@ -87,7 +87,8 @@ const rolloutResume = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/resume", { ref });
     printResult(this, `resumed the rollout of ${service.name}`);
-    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
+    // If the rollout is an automatic rollback, its end is a success of this command.
+    await waitUnlessDetached(this, [{ ...withExpectedVersion(service), acceptedVersion: service.version }], flags);
   },
 });
 

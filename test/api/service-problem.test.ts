@@ -52,8 +52,8 @@ test.each([
   [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached", "not_listening"],
   [{ state: "rejected", reason: "other words", failureCause: "image_pull" }, "change the service's image", "image"],
   [{ state: "failed", reason: "other words", failureCause: "health_check" }, "health check", "health_check"],
-  [{ state: "failed", reason: "unhealthy food", failureCause: "exit" }, "read the task's logs", "exit"],
-  [{ state: "failed", reason: "exit code 1" }, "read the task's logs", "exit"],
+  [{ state: "failed", reason: "unhealthy food", failureCause: "exit" }, "davit service logs web", "exit"],
+  [{ state: "failed", reason: "exit code 1" }, "davit service logs web", "exit"],
 ] as const)(
   "a service whose task has the status %j reports that task, its reason and a hint",
   (status, hint, cause) => {
@@ -351,5 +351,5 @@ test("a service whose pushed image is missing is told to push it again", () => {
   model.planUntilIdle();
   const { id } = model.live("web")[0] ?? expect.fail("no task");
   model.status(id, { state: "rejected", reason: "the coordinator does not have it", failureCause: "image_pull" });
-  expect(problemIn(model)?.hint).toContain("davit image push");
+  expect(problemIn(model)?.hint).toContain("push it again");
 });

@@ -251,7 +251,7 @@ test("davit status prints each problem with its reason and a hint, and lists the
 
     error: service shop_web does not run
       reason: shop_web.1: exit code 1
-      remedy: Read the task's logs, then correct the service's image, command or settings.
+      remedy: Read the logs (davit service logs shop_web), then correct the service's image, command or settings.
     "
   `);
   expect(await printed("--verbose")).toMatch(/\n\nCONTROLLER +STATE +LAST RUN +RESULT\n\S+/);

@@ -1,16 +1,114 @@
 // Runs the remedies for the problems of services.
 
-import { test } from "vitest";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { expectRemedyEnds, paste } from "./owner.ts";
+import { expect, test } from "vitest";
+import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
+import type { Serving } from "../api/serving.ts";
+import { N1 } from "../cli/served-shop.ts";
+import { serviceOf } from "../fakes/stacks.ts";
+import { UPDATE } from "../fakes/world-model.ts";
+import { expectRemedyEnds, paste, pasteRemedy, problemOf } from "./owner.ts";
+import { folderWith, LOG_LINE, reportTasks, serveServices } from "./shop.ts";
+
+const INGRESS = [{ host: "shop.example.com", path: "/", port: 80, tls: "off", sticky: false } as const];
+const WEB: ServiceSpec = { ...serviceOf("shop", "web", { replicas: 1 }), ingress: INGRESS };
+const WITH_ROLLBACK: ServiceSpec = { ...WEB, update: { ...UPDATE, failureAction: "rollback" } };
+
+function webWith(template: Partial<ServiceSpec["template"]>): ServiceSpec {
+  return { ...WEB, template: { ...WEB.template, ...template } };
+}
+
+async function failUpdate(serving: Serving, fault: "broken" | "missing"): Promise<void> {
+  serving.backend.model[fault].add("web:v2");
+  await paste(serving, "davit service update shop_web --image web:v2 --detach");
+}
 
 test("the remedy for a service in maintenance ends the maintenance", async () => {
-  const serving = await serve();
-  serving.backend.model.node("n1");
-  const ingress = [{ host: "shop.example.com", path: "/", port: 80, tls: "off", sticky: false } as const];
-  await deploy(serving.client, stackOf("shop", [{ ...serviceOf("shop", "web"), ingress }]));
-  await paste(serving, "davit service restart shop_web");
+  const serving = await serveServices(WEB);
   await paste(serving, "davit service maintenance on shop_web");
   await expectRemedyEnds(serving, "service_in_maintenance");
+});
+
+test.each([
+  ["broken", 2],
+  ["missing", 1],
+] as const)("the remedy for an update to a %s image rolls it back", async (fault, steps) => {
+  const serving = await serveServices(WEB);
+  await failUpdate(serving, fault);
+  await expectRemedyEnds(serving, "service_degraded", { steps });
+});
+
+test("the remedy for a paused update whose tasks have recovered ends the pause", async () => {
+  const serving = await serveServices(serviceOf("shop", "web"));
+  await failUpdate(serving, "broken");
+  serving.backend.model.broken.clear();
+  serving.backend.run(10_000);
+  expect(await problemOf(serving, "service_degraded")).toMatchObject({ cause: "update_paused" });
+  await expectRemedyEnds(serving, "service_degraded");
+});
+
+test("the remedy for an automatic rollback that has failed too continues it", async () => {
+  const serving = await serveServices(WITH_ROLLBACK);
+  const { broken } = serving.backend.model;
+  broken.add("web:v1");
+  await failUpdate(serving, "broken");
+  expect(await problemOf(serving, "service_degraded")).toMatchObject({ hasFailedUpdate: true });
+  expect((await problemOf(serving, "service_degraded")).remedy).not.toContain("service rollback");
+  broken.delete("web:v1");
+  serving.backend.run(10_000);
+  await expectRemedyEnds(serving, "service_degraded");
+});
+
+test.each([
+  ["broken", LOG_LINE],
+  ["missing", "web:v2 was not found"],
+] as const)("the remedy after an automatic rollback from a %s image shows the cause", async (fault, cause) => {
+  const serving = await serveServices(WITH_ROLLBACK);
+  await failUpdate(serving, fault);
+  expect(await pasteRemedy(serving, "service_rolled_back")).toContain(cause);
+});
+
+test.each([
+  ["has crashed", { state: "failed", reason: "exit code 3" }],
+  ["fails its health check", { healthy: false }],
+] as const)("the remedy for a task that %s shows its logs", async (_, status) => {
+  const serving = await serveServices(WEB);
+  reportTasks(serving, status);
+  expect(await pasteRemedy(serving, "service_degraded")).toContain(LOG_LINE);
+});
+
+test.each([
+  ["complete", "on-failure", 1],
+  ["failed", "none", 2],
+] as const)("the remedy for a %s task with the restart policy %s starts it again", async (state, condition, steps) => {
+  const serving = await serveServices(webWith({ restart: { ...WEB.template.restart, condition } }));
+  reportTasks(serving, { state, exhausted: true });
+  await expectRemedyEnds(serving, "service_degraded", { steps });
+});
+
+test("the remedy for a constraint that no node meets labels the node of the owner's choice", async () => {
+  const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
+  const serving = await serveServices(webWith({ placement: { ...WEB.template.placement, constraints } }));
+  await expectRemedyEnds(serving, "service_degraded", { values: { NODE: "n2" } });
+});
+
+test("the remedy for a task that waits for a lost node lets it start elsewhere", async () => {
+  const serving = await serveServices(webWith({ onLeaseLost: "stop" }));
+  serving.backend.model.lose(N1);
+  serving.backend.run(500);
+  expect(await problemOf(serving, "service_degraded")).toMatchObject({ cause: "node_lost" });
+  await expectRemedyEnds(serving, "service_degraded");
+});
+
+test("the remedies for a service that cannot follow its load show the nodes and the measurements", async () => {
+  const serving = await serveServices();
+  const compose = "services: {web: {image: 'web:v1', x-davit: {scale: {min: 1, max: 3, cpu: 0.5}}}}";
+  await paste(serving, "davit deploy --name shop", { cwd: folderWith({ "compose.yaml": compose }) });
+  const { service } = serving.backend.model.state;
+  const recordObstacle = (cause: "room" | "figures"): void => {
+    for (const [id, record] of service) service.set(id, { ...record, scalingObstacle: { cause, reason: "" } });
+  };
+  recordObstacle("room");
+  expect(await pasteRemedy(serving, "service_without_room")).toContain("n2");
+  recordObstacle("figures");
+  expect(await pasteRemedy(serving, "service_load_unknown")).toContain("shop_web");
 });

@@ -3,6 +3,7 @@
 
 import type { CertificateView } from "../../contract/ingress.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
+import { quoteWord } from "../model/shell-word.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 export type CertificateWithExpiry = CertificateView & { readonly notAfterMs?: number | undefined };
@@ -23,11 +24,14 @@ function issuanceProblem({ name, state, trouble: issuanceError }: CertificateVie
     severity: state === "valid" ? "warning" : "error",
     summary: "could not be issued or renewed",
     reason: issuanceError,
-    remedy: `Check that the host name resolves to the nodes and that port 80 is open. Then run davit certificate renew ${name}.`,
+    remedy: `Check that the host name resolves to the nodes and that port 80 is open. Then run davit certificate renew ${quoteWord(name)}.`,
   };
 }
 
-function expiryProblem({ notAfter, notAfterMs }: CertificateWithExpiry, nowMs: number): ProblemDetails | undefined {
+function expiryProblem(
+  { name, notAfter, notAfterMs }: CertificateWithExpiry,
+  nowMs: number,
+): ProblemDetails | undefined {
   if (notAfter === undefined || notAfterMs === undefined) return undefined;
   const remainingMs = notAfterMs - nowMs;
   if (remainingMs > EXPIRY_WARNING_MS) return undefined;
@@ -36,6 +40,6 @@ function expiryProblem({ notAfter, notAfterMs }: CertificateWithExpiry, nowMs: n
     severity: remainingMs < 0 ? "error" : "warning",
     summary: remainingMs < 0 ? "has expired" : "expires soon",
     reason: `its last day is ${notAfter.slice(0, 10)}`,
-    remedy: "Replace it with davit certificate add.",
+    remedy: `Get a new certificate, and run davit certificate add ${quoteWord(name)} --cert CERT_FILE --key KEY_FILE.`,
   };
 }

@@ -4,7 +4,7 @@ import type { NotificationChannelView } from "../../contract/notifications.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
-export function channelProblems({ name, kind, state, error = "" }: NotificationChannelView): readonly ClusterProblem[] {
+export function channelProblems({ name, state, error = "" }: NotificationChannelView): readonly ClusterProblem[] {
   if (state !== "failing") return [];
   return [
     createProblem(subjectOf("channel", { id: name, name }), {
@@ -12,7 +12,7 @@ export function channelProblems({ name, kind, state, error = "" }: NotificationC
       severity: "warning",
       summary: "has delivery failures",
       reason: error,
-      remedy: `Remove the cause, then run davit notify test ${name}. To change the address, run davit notify add ${kind} --name ${name} --replace.`,
+      remedy: `Remove the cause, then run davit notify test ${name}. If that fails, it says how to change the address.`,
     }),
   ];
 }

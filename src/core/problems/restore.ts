@@ -33,13 +33,13 @@ export function restoreProblems(
   );
   const missingNodeGroups = unreportedHosts
     .filter(({ hasJoinedAfterBackup, wasRemoved }) => (hasJoinedAfterBackup ?? wasRemoved) === true)
-    .map(({ name, host, site, wasRemoved }): MissingGroup => ({
+    .map(({ name, wasRemoved, ...address }): MissingGroup => ({
       title: `the node ${name}`,
       reason:
         wasRemoved === true
           ? "it was removed, and may have the newest data of a volume"
           : "it joined after the backup was made",
-      remedy: `Run ${addAgainCommand({ name, host, site })}. ${ADD_AGAIN_WARNING}. If it is gone for good, run davit node confirm-dead ${name}.`,
+      remedy: `Run ${addAgainCommand({ name, ...address })}. ${ADD_AGAIN_WARNING}. If it is gone for good, run davit node confirm-dead ${name}.`,
     }));
   return [
     ...[...groupMissing(items), ...missingNodeGroups, ...replacedCoordinatorGroups(restore)].map(
@@ -64,7 +64,7 @@ function summaryAndRemedyOf({ isTakeover, backupTime }: RestoreRecord): Pick<Clu
     return {
       summary: "was told to take over",
       remedy:
-        "Start the other coordinator's machine only while this one runs and can be reached. It then becomes the standby, and davit status says if it had worked alone. Then run davit restore --dismiss.",
+        "Start the other coordinator's machine only while this one runs and can be reached. It then becomes the standby, and a further warning appears if it had worked alone. Then run davit restore --dismiss.",
     };
   return {
     summary: backupTime === undefined ? "was restored" : `was restored to its state of ${backupTime}`,
@@ -133,12 +133,16 @@ function reasonOf(item: MissingItem): string {
 
 function remedyOf({ kind, name, stack }: MissingItem): string {
   if (kind === "image")
-    return `Send it again: davit image push ${name}${stack === undefined ? "" : ` --stack ${stack}`}, or davit deploy --build. Until then, jobs and services without a running task may start with an older image.`;
-  if (stack === undefined)
-    return kind === "secret"
-      ? `Set it again: davit secret create --replace ${name}. Until then, stacks that use it cannot be deployed.`
-      : "Deploy it again.";
+    return `Send it again: davit image push ${name}${stack === undefined ? "" : ` --stack ${stack}`}, or repeat the deployment that built it. Until then, jobs and services without a running task may start with an older image.`;
+  return kind === "secret" && stack === undefined
+    ? `Set it again: davit secret create --replace ${name}. Until then, stacks that use it cannot be deployed.`
+    : deployAgainRemedy(stack);
+}
+
+/** Names no command for a function: davit does not know its flags, and a deployment without them drops its settings. */
+export function deployAgainRemedy(stack: string | undefined): string {
+  if (stack === undefined) return "Deploy it again.";
   return stack.startsWith(functionStackName(""))
-    ? "Deploy the function again: davit function deploy."
-    : `Deploy the stack again: davit deploy --name ${stack}.`;
+    ? "Deploy the function again, with the same file and flags as last time."
+    : `Deploy the stack again: davit deploy --name ${stack}, in the folder of its Compose file.`;
 }

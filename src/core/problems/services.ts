@@ -9,6 +9,7 @@ import { isImageFailure } from "../facts/tasks.ts";
 import type { JobRun } from "../model/job.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
+import { deployAgainRemedy } from "./restore.ts";
 
 /**
  * How long the warning about an automatic rollback is shown. The warning expires because a user may want to keep the
@@ -59,7 +60,7 @@ export function serviceWarnings(
       severity: "warning",
       summary: "cannot move to other nodes",
       reason: "its version was found on the nodes when the coordinator was restored, and is bound to those nodes",
-      remedy: "Deploy its Compose file again.",
+      remedy: deployAgainRemedy(service.stack),
     });
   if (maintenance === true)
     warnings.push({
@@ -71,27 +72,33 @@ export function serviceWarnings(
     });
   const { scalingObstacle } = service;
   if (scalingObstacle !== undefined && version.spec.autoscale !== undefined)
-    warnings.push({ ...OBSTACLE_TEXTS[scalingObstacle.cause], severity: "warning", reason: scalingObstacle.reason });
+    warnings.push({
+      ...obstacleTexts(name)[scalingObstacle.cause],
+      severity: "warning",
+      reason: scalingObstacle.reason,
+    });
   return warnings.map((details) => createProblem(subjectOf("service", service), details));
 }
 
-const OBSTACLE_TEXTS = {
-  maximum: {
-    kind: "service_at_maximum",
-    summary: "needs more tasks than its maximum",
-    remedy: "If the load is wanted, raise max in x-davit.scale (for a function: --max), and deploy again.",
-  },
-  room: {
-    kind: "service_without_room",
-    summary: "needs more tasks than the nodes can take",
-    remedy: "Add a node, or lower the reservations of this or another service. davit service explain shows each node.",
-  },
-  figures: {
-    kind: "service_load_unknown",
-    summary: "does not shrink, because a part of its load is unknown",
-    remedy: "Repair the node that the reason names. davit top shows what is measured.",
-  },
-} as const;
+function obstacleTexts(name: string) {
+  return {
+    maximum: {
+      kind: "service_at_maximum",
+      summary: "needs more tasks than its maximum",
+      remedy: "If the load is wanted, raise max in x-davit.scale (for a function: --max), and deploy again.",
+    },
+    room: {
+      kind: "service_without_room",
+      summary: "needs more tasks than the nodes can take",
+      remedy: `Add a node, or lower the reservations of this or another service. davit service explain ${name} shows each node.`,
+    },
+    figures: {
+      kind: "service_load_unknown",
+      summary: "does not shrink, because a part of its load is unknown",
+      remedy: "Repair the node that the reason names. davit top shows what is measured.",
+    },
+  } as const;
+}
 
 /**
  * Returns the problem of a degraded service. There is at most one, and its ID stays the same when the cause of the
@@ -184,7 +191,7 @@ function failedRunProblem(name: string, runs: readonly JobRun[]): ProblemDetails
     severity: "warning",
     summary: `failed in run ${run.number}`,
     reason: run.message,
-    remedy: `Read the logs of the run (davit job logs ${name} --run ${run.number}), remove the cause, and run the job again.`,
+    remedy: `Read the logs of the run (davit job logs ${name} --run ${run.number}), remove the cause, and run davit job run ${name}.`,
     run: run.number,
   };
 }
@@ -212,7 +219,7 @@ function skippedRunsProblem(name: string, runs: readonly JobRun[]): ProblemDetai
     severity: "warning",
     summary: `has skipped ${count === 1 ? "a run" : `${count} runs`}`,
     reason: `run ${running.number} has not ended`,
-    remedy: `Read its logs (davit job logs ${name}). If it hangs, run davit job cancel ${name}, and set x-davit.job.timeout for later runs.`,
+    remedy: `Read its logs (davit job logs ${name} --run ${running.number}). If it hangs, run davit job cancel ${name}, and set x-davit.job.timeout for later runs.`,
     run: running.number,
   };
 }

@@ -1,5 +1,7 @@
 // Names the command that adds a host again which a restored coordinator does not know. Pure.
 
+import { quoteWord } from "../model/shell-word.ts";
+
 export const ADD_AGAIN_WARNING =
   "That replaces its containers and keeps its volumes, so first deploy the stacks that have changed since the backup";
 
@@ -7,8 +9,11 @@ export const ADD_AGAIN_WARNING =
 export function addAgainCommand(node: {
   readonly name: string;
   readonly host: string;
-  readonly site: string | undefined;
+  readonly port?: number;
+  readonly site?: string | undefined;
 }): string {
-  const { name, host, site } = node;
-  return site === undefined ? `davit node add root@${host}` : `davit node invite ${name} --site ${site}`;
+  const { name, host, port = 22, site } = node;
+  if (site !== undefined) return `davit node invite ${name} --site ${site}`;
+  const address = port === 22 ? host : `${host.includes(":") ? `[${host}]` : host}:${port}`;
+  return `davit node add ${quoteWord(`root@${address}`)} --name ${name}`;
 }
