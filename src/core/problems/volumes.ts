@@ -1,34 +1,19 @@
-// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs, backups and deletions.
+// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs and deletions.
 // A replica is the volume's standby copy on a second node. In a `VolumeView`, `copy` is that replica, and `oldOn` lists
 // the nodes that have outdated copies. Pure.
 
-import type { VolumeBackupView } from "../../contract/backups.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
-import { formatRoundedDuration } from "../facts/rollouts.ts";
-import {
-  DAMAGE_ADVICE,
-  isUnresolvedFailure,
-  indicatesRepositoryDamage,
-  isRepositoryMissing,
-} from "../facts/volume-backups.ts";
 import { type AgeMsOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
+import { volumeBackupProblems } from "./volume-backups.ts";
 
 /**
  * If most of a volume's data was deleted or rewritten, davit preserves the replica's earlier data as a "kept copy".
  * A warning about the kept copy is shown for this long. Afterwards only `davit volume ls` lists the copy.
  */
 export const KEPT_COPY_WARNING_MS = 86_400_000;
-
-/** Long enough to be seen after an automatic promotion on a weekend. The backup itself stays. */
-const SKIPPED_BACKUP_WARNING_MS = 3 * 86_400_000;
-
-/** A restore that lasts longer is shown even without a known reason: restic retries a silent repository for minutes. */
-const SLOW_RESTORE_MS = 60_000;
-
-const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
 export function volumeProblems(
   volume: VolumeView,
@@ -43,13 +28,10 @@ export function volumeProblems(
     outsideDataProblem(volume),
     keptCopyProblem(volume, ageMsOf),
     oldCopyWritesProblem(volume, allVolumes),
-    skippedBackupProblem(volume, ageMsOf),
     unplacedReplicaProblem(volume, allVolumes),
     moveProblem(volume),
     replicaProblem(volume),
-    pendingRestoreProblem(volume, ageMsOf),
-    ...backupSettingsProblems(volume),
-    ...backupProblems(volume),
+    ...volumeBackupProblems(volume, ageMsOf),
   ]
     .filter((details) => details !== undefined)
     .map((details) => createProblem(subject, details, "operation" in details ? details.operation : undefined));
@@ -168,18 +150,6 @@ function lacksOtherVolume(node: string, volume: VolumeView, allVolumes: readonly
   );
 }
 
-function skippedBackupProblem({ name, skippedBackup }: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
-  if (skippedBackup === undefined || ageMsOf(skippedBackup.promotedAt) >= SKIPPED_BACKUP_WARNING_MS) return undefined;
-  const { snapshot, newerByMs } = skippedBackup;
-  return {
-    kind: "volume_backup_has_writes",
-    severity: "warning",
-    summary: "may lack writes that one of its backups has",
-    reason: `it continues from its second copy, and backup ${snapshot} is ${formatRoundedDuration(Math.ceil(newerByMs / 1_000) * 1_000)} newer than that copy`,
-    remedy: `To use the backup, run davit volume restore ${name} --snapshot ${snapshot}; the current data then stays as replaced data. Otherwise do nothing: this warning ends three days after the promotion.`,
-  };
-}
-
 function unplacedReplicaProblem(volume: VolumeView, allVolumes: readonly VolumeView[]): ProblemDetails | undefined {
   const { copy: replica, noCopyReason } = volume;
   if (noCopyReason === undefined) return undefined;
@@ -250,68 +220,4 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
     reason: replica.message,
     remedy: "Remove the cause; davit tries again by itself.",
   };
-}
-
-/** Reports a restore that the user may have forgotten, because it goes on after Ctrl-C. */
-function pendingRestoreProblem({ name, backup }: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
-  const { run } = backup ?? {};
-  if (run?.kind !== "restore" || (run.message === undefined && ageMsOf(run.since) < SLOW_RESTORE_MS)) return undefined;
-  return {
-    kind: "volume_restore_pending",
-    severity: "warning",
-    summary: "has an unfinished restore, which will replace its data",
-    reason: run.message ?? "the backup has not arrived yet",
-    remedy: `davit continues by itself, and makes no backups of the volume meanwhile. To cancel the restore, run davit volume restore ${name} --cancel.`,
-  };
-}
-
-type BackupFailure = NonNullable<VolumeBackupView["failures"]>[number];
-
-function backupRemedy(name: string, { kind: operation, message, cause }: BackupFailure): string {
-  if (indicatesRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
-  if (cause === "refused") return "The existing backups are unchanged. Choose one of these ways.";
-  if (operation === "backup" && isRepositoryMissing(message))
-    return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
-  if (cause === "data_deleted")
-    return "Remove the cause and repeat davit volume restore, before you start the volume's services.";
-  if (operation === "restore")
-    return "This restore has not changed the data. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
-  return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
-}
-
-/** Reports what prevents backups (`obstacles`), or else the warnings of the last backup. */
-function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const { obstacles, warnings, hasShrunk, hasProtectedBackups } = backup ?? {};
-  const common = { severity: "warning", remedy: `Remove the cause, then run davit volume backup ${name}.` } as const;
-  if (obstacles !== undefined)
-    return [{ ...common, kind: "volume_backup_blocked", summary: "cannot be backed up", reason: obstacles.join("; ") }];
-  if (warnings === undefined) return [];
-  const reason = warnings.join("; ");
-  const remedy = hasShrunk === true && hasProtectedBackups === true ? "Run one of these commands." : common.remedy;
-  return [{ ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason, remedy }];
-}
-
-function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const failures = backup?.failures?.filter((failure) => isUnresolvedFailure(failure, backup)) ?? [];
-  const failureProblems = failures.map((failure): ProblemDetails => ({
-    kind: "volume_backup_failed",
-    severity: "warning",
-    summary: `has a failed ${OPERATION_NOUNS[failure.kind]}`,
-    reason: failure.message,
-    remedy: backupRemedy(name, failure),
-    operation: failure.kind,
-  }));
-  if (backup?.run?.isOverdue !== true) return failureProblems;
-  const { kind: operation, message = "it has not ended" } = backup.run;
-  return [
-    ...failureProblems,
-    {
-      kind: "volume_backup_overdue",
-      severity: "warning",
-      summary: `has an overdue ${OPERATION_NOUNS[operation]}`,
-      reason: message,
-      remedy: "Remove the cause; davit continues by itself.",
-      operation,
-    },
-  ];
 }
