@@ -158,7 +158,8 @@ export type Cluster = {
 
 export type ClusterInput = {
   readonly lab: Lab;
-  readonly nodes: number;
+  /** The number of hosts, or the kind of each. */
+  readonly nodes: number | readonly HostKind[];
   readonly kind?: HostKind;
   /** Number of nodes that run Debian 13 and its Docker version. The others run Debian 12. */
   readonly newer?: number;
@@ -172,7 +173,10 @@ export async function startCluster(input: ClusterInput): Promise<Cluster> {
   const { lab } = input;
   shared = undefined;
   await cleanLab(lab);
-  const nodes = await lab.up(input.nodes, input.kind ?? "ready", input.newer);
+  const nodes =
+    typeof input.nodes === "number"
+      ? await lab.up(input.nodes, input.kind ?? "ready", input.newer)
+      : await lab.upWith(input.nodes);
   if (nodes.length > 0) await lab.localApt(...nodes);
   // preinstall the binary: its upload takes longer than the rest of a join, and the join tests cover it
   for (const node of nodes) await lab.copy(BINARY, node, AGENT_BINARY);
@@ -194,7 +198,7 @@ export async function startCluster(input: ClusterInput): Promise<Cluster> {
   return { lab, coordinator, nodes, down };
 }
 
-const SHARED_NODES = 3;
+const SHARED_NODES: readonly HostKind[] = ["ready", "docker28", "containerd"];
 /** The cluster that this worker's previous test file left unchanged, with a description of its nodes for comparison. */
 let shared: { readonly cluster: Cluster; readonly nodes: string } | undefined;
 

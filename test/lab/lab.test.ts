@@ -1,14 +1,15 @@
 // Tests the lab itself: the behaviour of hosts, network faults and the registry that all other lab tests rely on.
 
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
+import { runOrThrow } from "./run-command.ts";
 
 const lab = testLab();
 
 beforeAll(async () => {
   await lab.down();
-  await lab.up(2, "ready");
+  await lab.upWith(["ready", "docker28", "containerd"]);
   await lab.registryUp();
 });
 afterAll(() => lab.down());
@@ -28,6 +29,13 @@ test("a ready lab host runs systemd as PID 1 and a responding Docker engine", as
   );
   expect(await lab.on("n1", "cat /proc/1/comm; systemctl is-active docker ssh")).toBe("systemd\nactive\nactive");
   expect(await lab.containers("n1", "davit.service", true)).toEqual([]);
+});
+
+test("the lab has hosts with Docker 28 or later, with both image stores", async () => {
+  const info = "docker info --format '{{.ServerVersion}} {{.Driver}}'";
+  const [classic, containerd] = [await lab.on("n2", info), await lab.on("n3", info)];
+  expect(Number.parseInt(classic, 10)).toBeGreaterThanOrEqual(28);
+  expect([classic.split(" ")[1], containerd.split(" ")[1]]).toEqual(["overlay2", "overlayfs"]);
 });
 
 test("two lab hosts have different identities", async () => {
@@ -91,4 +99,36 @@ test("a router's uplink can be slowed and cut, and lab ssh still reaches the hos
   expect(await lab.run("ssh", "e1", "hostname")).toContain("e1");
   await lab.heal();
   expect(await reaches("e1", lab.ip("n1"))).toBe(true);
+});
+
+/** Makes a network namespace beyond this machine. Returns its address, and this machine's address on that link. */
+async function createOutside(): Promise<readonly string[]> {
+  const name = `o${lab.bridge}`.slice(0, 15);
+  const [near, far] = [1, 2].map((last) => lab.gateway.replace(/^\d+\.\d+(\.\d+\.)1$/, `198.18$1${last}`));
+  const ip = (words: string) => runOrThrow(["ip", ...words.split(" ")]);
+  await ip(`netns add ${name}`);
+  onTestFinished(async () => void (await ip(`netns del ${name}`)));
+  await ip(`link add ${name} up type veth peer eth0 netns ${name}`);
+  await ip(`addr add ${near}/30 dev ${name}`);
+  await ip(`-n ${name} addr add ${far}/30 dev eth0`);
+  await ip(`-n ${name} link set eth0 up`);
+  await ip(`-n ${name} route add default via ${near}`);
+  await runOrThrow(["sysctl", "-qw", `net.ipv4.conf.${name}.forwarding=1`]);
+  return [`${far}`, `${near}`];
+}
+
+test("a lab host has no resolver outside itself, and gets its packages from the flat repository", async () => {
+  expect(await lab.on("n1", "cat /etc/resolv.conf")).toBe("nameserver 127.0.0.53");
+  const urls = (await lab.on("n1", "apt-get --print-uris update")).match(/(?<=:\/\/)[^/]+/g);
+  expect(new Set(urls)).toEqual(new Set([`${lab.gateway}:8079`]));
+});
+
+test("only the hosts of an open lab reach another network, or another address of this machine", async () => {
+  const outside = await createOutside();
+  const reached = (host: string) => Promise.all([lab.gateway, ...outside].map((address) => reaches(host, address)));
+  expect(await reached("n1")).toEqual([true, false, false]);
+  expect(await reached("e2")).toEqual([true, false, false]);
+  await lab.down();
+  await lab.runWith({ env: { LAB_OPEN: "1" } }, "up", "1", "bare");
+  expect(await reached("n1")).toEqual([true, true, true]);
 });

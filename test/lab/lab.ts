@@ -25,7 +25,8 @@ time.sleep(600)`;
 /** The environment of a shell on a host's console. */
 const CONSOLE = ["HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"];
 
-export type HostKind = "bare" | "ready";
+/** `ready` has Debian's Docker. The last two have Docker 28, with its classic image store or with containerd's. */
+export type HostKind = "bare" | "ready" | "docker28" | "containerd";
 
 /** A lab's directory, bridge and subnet. Two labs can run side by side if all three differ. */
 export type LabPlace = { readonly directory: string; readonly bridge: string; readonly subnet: string };
@@ -131,6 +132,12 @@ export class Lab {
     await this.run("start", ...late);
     await this.run("wait", ...late);
     return names;
+  }
+
+  /** Like `up`, with one host of each of these kinds. */
+  async upWith(kinds: readonly HostKind[]): Promise<readonly string[]> {
+    for (const [at, kind] of kinds.entries()) await this.run("create", kind, `n${at + 1}`);
+    return await this.up(kinds.length, "ready");
   }
 
   /**

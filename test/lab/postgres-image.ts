@@ -31,7 +31,7 @@ exec su -s /bin/sh postgres -c 'exec postgres -h 0.0.0.0'
 END`;
 
 /**
- * Builds the image on a separate host, which installs from Debian's mirror, unless the lab's registry has it from an
+ * Builds the image on a separate host, unless the lab's registry has it from an
  * earlier run. Returns the image's name.
  */
 export async function pushPostgres(

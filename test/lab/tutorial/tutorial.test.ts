@@ -32,8 +32,6 @@ beforeAll(async () => {
   const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
   for (const host of HOSTS) {
     await lab.on(host, `echo '${mirror}' >/etc/docker/daemon.json`);
-    // Docker would ask the real Docker Hub for an image that the mirror lacks.
-    await lab.on(host, "echo '127.0.0.1 registry-1.docker.io' >>/etc/hosts");
     await lab.on(host, "systemctl start docker && systemctl reload docker");
   }
   ntfy = Bun.serve({
