@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// All that must hold before a change is taken: the tests, the long ones, the demo and, if the hour has room for them,
-// the extended ones. The last line is the sum over all suites, alone.
+// All that must hold before a change is taken. It is the same on every machine. The last line is the sum over all
+// suites, alone.
 
 import { spawn } from "node:child_process";
 import { dirname } from "node:path";
@@ -8,9 +8,7 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
-const SUITES = [["test"], ["run", "test:long"], ["run", "demo", "--", "--once"]];
-/** The extended tests take about half as long as all others together, and a run must end within an hour. */
-const EXTENDED_UNTIL_MINUTE = 38;
+const SUITES = [["run", "check"], ["test"], ["run", "test:release", "--", "seeds", "tutorial", "takeover-upgrade"]];
 /** Characters of a suite's end that are looked at. */
 const TAIL = 32_768;
 const SUM = /^(\d+) passed, (\d+) failed, (\d+) skipped$/;
@@ -22,7 +20,12 @@ const failures = [];
 /** Runs an npm command, shows its output, and takes the counts from its last line. */
 function run(argv) {
   return new Promise((resolve) => {
-    const child = spawn("npm", argv, { cwd: ROOT, stdio: ["ignore", "pipe", "inherit"] });
+    // With CI set, npm test fails if it has to leave a part out.
+    const child = spawn("npm", argv, {
+      cwd: ROOT,
+      env: { ...process.env, CI: "true" },
+      stdio: ["ignore", "pipe", "inherit"],
+    });
     let tail = "";
     child.stdout.on("data", (data) => {
       process.stdout.write(data);
@@ -41,18 +44,9 @@ function run(argv) {
   });
 }
 
-/** Runs the extended tests, or says that they are left out and counts that as one skipped test. */
-function runExtended() {
-  const minutes = Math.round(process.uptime() / 60);
-  if (minutes <= EXTENDED_UNTIL_MINUTE) return run(["run", "test:extended"]);
-  process.stdout.write(`\nnot run, because the other suites took ${minutes} minutes: npm run test:extended\n`);
-  return [0, 0, 1];
-}
-
 const sum = [0, 0, 0];
 const add = (counts) => counts.forEach((count, at) => (sum[at] += count));
 for (const argv of SUITES) add(await run(argv));
-add(await runExtended());
 if (failures.length > 0) process.stdout.write(`\n${failures.join("\n")}\n`);
 process.stdout.write(`\n${sum[0]} passed, ${sum[1]} failed, ${sum[2]} skipped\n`);
 process.exitCode = sum[1] === 0 ? 0 : 1;

@@ -1,6 +1,6 @@
 // Makes a clone ready to work: packages of npm by the lockfile, Bun's binary and, for the lab, packages of this machine and the
 // root file systems of its hosts. Plain Node without packages, because it runs before there are any. A second run changes nothing.
-// Usage: node scripts/setup.mjs [lab [browser]]
+// Usage: node scripts/setup.mjs [lab|tools [browser]]   (tools: the packages of this machine, without the lab)
 
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -27,6 +27,7 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 const OLDEST_NODE = [20, 19];
 /** Packages of this machine that the tests use beside those that the lab's own scripts look after: command and Debian package. */
 const COMMANDS = [
+  ["ip", "iproute2"],
   ["strace", "strace"],
   ["flock", "util-linux"],
   ["rsync", "rsync"],
@@ -127,11 +128,11 @@ function checkLabCanRun() {
   const need = process.platform === "linux" ? "root: run it again as root" : "root on Linux";
   fail(`this command starts virtual hosts, which need ${need}. These tests need no root:
   npm run check              format, lint, types and the quick unit tests
-  npm run check -- FILE...   only these unit tests
+  npm test                   the unit tests; it says what it leaves out
   npm run sim                the simulator`);
 }
 
-function setUpLab() {
+function setUpTools() {
   const missing = [...COMMANDS, ...BROWSER].filter(([command]) => !hasCommand(command));
   if (missing.length > 0) {
     const packages = missing.map(([, name]) => name);
@@ -144,11 +145,11 @@ function setUpLab() {
     });
   }
   if (process.argv[3] === "browser" && !hasCommand("promtool")) installPromtool();
-  run(join(ROOT, "test", "lab", "lab"), ["prepare", "quiet"]);
 }
 
 if (process.argv[2] === "lab") checkLabCanRun();
 await locked(() => {
   setUpPackages();
-  if (process.argv[2] === "lab") setUpLab();
+  if (process.argv[2] !== undefined) setUpTools();
+  if (process.argv[2] === "lab") run(join(ROOT, "test", "lab", "lab"), ["prepare", "quiet"]);
 });

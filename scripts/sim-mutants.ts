@@ -60,7 +60,7 @@ async function runUnitTest(name: string, { file, title }: NonNullable<Mutant["te
   };
   if (await fails("vitest.config.ts"))
     return { isCaught: false, message: `${file} fails without the mutant; it may need root` };
-  const isCaught = await fails("vitest.mutant.config.ts");
+  const isCaught = await fails("test/config/mutant.ts");
   return { isCaught, message: `${file} ${isCaught ? "fails" : "passes"}: ${title}` };
 }
 

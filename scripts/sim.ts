@@ -1,8 +1,9 @@
 // Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
 // with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
-// -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
+// -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
 // [--stop] [--progress] [--pair] [--sites] [--volumes [--actions a,b]]
 
+import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
 import { SITE_FAULTS } from "../test/sim/sites/site-workload.ts";
@@ -46,6 +47,8 @@ const { values } = parseArgs({
     progress: { type: "boolean", default: false },
   },
 });
+
+if (values.seed === "new") values.seed = String(randomInt(1_000_000, 2_000_000_000));
 
 const MODES = (["pair", "sites", "volumes"] as const).filter((name) => values[name]);
 if (MODES.length > 1) {

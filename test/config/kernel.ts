@@ -1,5 +1,5 @@
 import { defineConfig } from "vitest/config";
-import lab from "./vitest.lab.config.ts";
+import lab from "./lab.ts";
 
 // Virtual machines with Debian's own kernel, in software emulation. Each test builds on the previous one.
 export default defineConfig({

@@ -1,8 +1,8 @@
 // Runs unit tests with the mutant that SIM_MUTANT names. vitest loads the sources itself, so Bun's plugin has no effect.
 
 import { defineConfig, mergeConfig, type Plugin } from "vitest/config";
-import usual from "./vitest.config.ts";
-import { chosenMutation } from "./test/sim/mutants/chosen-mutation.ts";
+import usual from "../../vitest.config.ts";
+import { chosenMutation } from "../sim/mutants/chosen-mutation.ts";
 
 const { path, text } = chosenMutation();
 const mutant: Plugin = { name: "mutant", enforce: "pre", load: (id) => (id === path ? text : undefined) };

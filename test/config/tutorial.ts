@@ -1,5 +1,5 @@
 import { defineConfig } from "vitest/config";
-import lab from "./vitest.lab.config.ts";
+import lab from "./lab.ts";
 
 // The commands of docs/tutorial.md on virtual hosts. One test runs them all, so it may take much longer than others.
 export default defineConfig({

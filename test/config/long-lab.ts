@@ -1,7 +1,7 @@
 // What takes long on real hosts: crashes, reboots, updates under load, upgrades, and the kernel's part of the network.
 
 import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config";
-import lab from "./vitest.lab.config.ts";
+import lab from "./lab.ts";
 
 /** These files mostly wait. The others put the hosts under load or measure a failover, so each needs a core. */
 const WAITING_FILES = [

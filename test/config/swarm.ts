@@ -1,5 +1,5 @@
 import { defineConfig } from "vitest/config";
-import lab from "./vitest.lab.config.ts";
+import lab from "./lab.ts";
 
 // Compares davit with a real Swarm on virtual hosts. Each file needs the hosts for itself, so they run one at a time.
 export default defineConfig({

@@ -1,5 +1,5 @@
 import { defineConfig } from "vitest/config";
-import unit from "./vitest.config.ts";
+import unit from "../../vitest.config.ts";
 
 // The dashboard in Chromium, against the real API with modelled nodes. A browser keeps both cores busy, so one file at a time.
 export default defineConfig({

@@ -1,5 +1,5 @@
 import { defineConfig } from "vitest/config";
-import lab from "./vitest.lab.config.ts";
+import lab from "./lab.ts";
 
 // Every failure of a coordinator with a standby, on real hosts. The files measure outages, so they run one at a time.
 // An upgrade compresses and sends the binary several times, which takes minutes on a busy machine.

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { textFiles } from "./vitest.config.ts";
+import { textFiles } from "../../vitest.config.ts";
 
 /** Files that share hosts come one after the other, at the end: a file with hosts of its own between them would cost them new ones. */
 class SharedLast extends BaseSequencer {

@@ -1,0 +1,128 @@
+// Lists the parts of the test suite, and the parts that each command runs. Every test file belongs to exactly one part.
+
+type Common = {
+  readonly name: string;
+  /** What the part needs beyond npm's packages. `root` includes the Debian packages that scripts/setup.mjs installs. */
+  readonly needs?: "root" | "lab";
+  /** It runs beside the other parts, and gets only the CPU time that virtual hosts leave. */
+  readonly isBackground?: true;
+};
+/** A program that counts as one test. */
+export type ProgramPart = Common & { readonly kind: "program"; readonly argv: readonly string[] };
+export type VitestPart = Common & {
+  readonly kind: "vitest";
+  readonly config: string;
+  /** A file belongs to the last part with a matching pattern. */
+  readonly patterns: readonly string[];
+  readonly hasOwnNetwork?: true;
+};
+export type Part = ProgramPart | VitestPart;
+
+function program(name: string, command: string, options: Omit<Common, "name"> = {}): ProgramPart {
+  return { kind: "program", name, argv: command.split(" "), ...options };
+}
+
+function unit(name: string, ...patterns: readonly string[]): VitestPart {
+  return { kind: "vitest", name, config: "vitest.config.ts", patterns };
+}
+
+function simulation(name: string, pattern: string): VitestPart {
+  return { ...unit(name, pattern), config: "test/config/sim.ts", isBackground: true };
+}
+
+function lab(name: string, config: string, ...patterns: readonly string[]): VitestPart {
+  return { ...unit(name, ...patterns), config: `test/config/${config}.ts`, needs: "lab" };
+}
+
+const TOOLS: readonly ProgramPart[] = Object.entries({
+  format: "oxfmt --check",
+  lint: "oxlint",
+  shell: "bun scripts/check-shell.ts",
+  types: "tsc --noEmit",
+  "page-types": "tsc --project src/dashboard/page",
+  unused: "knip --no-progress",
+  "test-only": "knip --no-progress --production --include files,exports,types",
+  methods: "bun scripts/unused-methods.ts",
+}).map(([name, command]) => program(name, command, { isBackground: true }));
+
+const SWEEP = "bun scripts/sim.ts --workers 2 --progress --seed new";
+
+export const PARTS: readonly Part[] = [
+  ...TOOLS,
+  unit("unit", "test/**"),
+  // These simulate whole clusters, try thousands of random inputs, or start other programs again and again.
+  unit(
+    "slow-unit",
+    "test/sim/*",
+    "test/sim/pair/*",
+    "test/compose/hostile.*",
+    "test/{compose,kubernetes}/properties.*",
+    "test/function/{programs,servers}.*",
+    "test/cli/process.*",
+  ),
+  {
+    ...unit(
+      "root-unit",
+      "test/agent/volumes/transfer.*",
+      "test/coordinator/volumes/restic-client.*",
+      "test/store/durability.*",
+    ),
+    needs: "root",
+  },
+  { ...unit("browser", "test/browser/*"), config: "test/config/browser.ts", needs: "root", hasOwnNetwork: true },
+  simulation("seeds", "test/sim/long/*"),
+  simulation("more-seeds", "test/sim/extended/*"),
+  lab("lab", "lab", "test/lab/**"),
+  lab("stories", "lab", "test/lab/{compose,functions,secrets,services}.*"),
+  lab("long", "long-lab", "test/lab/long/*"),
+  lab("takeover-upgrade", "long-lab", "test/lab/long/{standby,upgrade}.*"),
+  lab("extended", "long-lab", "test/lab/extended/*"),
+  lab("tutorial", "tutorial", "test/lab/tutorial/*"),
+  program("demo", "bun scripts/demo.ts --once", { needs: "lab" }),
+  lab("standby", "standby", "test/lab/standby/*"),
+  lab("swarm", "swarm", "test/lab/swarm/*"),
+  lab("kernel", "kernel", "test/lab/kernel/*"),
+  program("chaos", "bun test/lab/chaos/main.ts --minutes 60", { needs: "lab" }),
+  program("mutants", "bun scripts/sim-mutants.ts"),
+  program("new-seeds", `${SWEEP} --seeds 1000`),
+  ...["pair", "sites", "volumes"].map((kind) => program(`new-seeds-${kind}`, `${SWEEP} --seeds 300 --${kind}`)),
+];
+
+const COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
+  ["check", [...TOOLS.map(({ name }) => name), "unit"]],
+  ["test", ["unit", "slow-unit", "root-unit", "browser", "stories"]],
+  ["release", PARTS.map(({ name }) => name)],
+  ["long", ["seeds", "long", "takeover-upgrade"]],
+  ["extended", ["more-seeds", "extended"]],
+  ...["kernel", "standby", "swarm", "tutorial"].map((name): [string, string[]] => [name, [name]]),
+]);
+
+/** A part, with those of its test files that are to run. */
+export type Step = { readonly part: Part; readonly files: readonly string[] };
+
+function partOf(file: string): Part | undefined {
+  return PARTS.findLast(
+    (part) => part.kind === "vitest" && part.patterns.some((pattern) => new Bun.Glob(pattern).match(file)),
+  );
+}
+
+/** Each of `words` is the name of a part, or a piece of the path of test files. Without words, all of the command runs. */
+export function selectSteps(command: string, words: readonly string[], testFiles: readonly string[]): readonly Step[] {
+  const usual = COMMANDS.get(command);
+  if (usual === undefined) throw new Error(`the command must be one of ${[...COMMANDS.keys()].join(", ")}`);
+  const names = PARTS.map(({ name }) => name);
+  const chosenFiles = words
+    .filter((word) => !names.includes(word))
+    .flatMap((word) => {
+      const found = testFiles.filter((file) => `./${file}`.includes(word));
+      if (found.length === 0) throw new Error(`'${word}' is no test file and no part. The parts: ${names.join(", ")}`);
+      return found;
+    });
+  const filesByPart = Map.groupBy(testFiles, partOf);
+  return PARTS.flatMap((part) => {
+    const all = filesByPart.get(part) ?? [];
+    if ((words.length === 0 ? usual : words).includes(part.name)) return { part, files: all };
+    const files = all.filter((file) => chosenFiles.includes(file));
+    return files.length === 0 ? [] : { part, files };
+  });
+}
