@@ -246,6 +246,7 @@ ${page}  davit certificate authority > /tmp/shop-ca.pem
   curl --cacert /tmp/shop-ca.pem --resolve ${SHOP_HOST}:443:${lab.ip("n1")} https://${SHOP_HOST}/
   npm run lab -- crash n1       # and: start n1, cut n3 all, heal, ssh n1
   npm run lab -- down           # takes the hosts down; npm run demo starts anew
+  LAB_OPEN=1 npm run demo       # with hosts that reach the internet, to try public images
 
 ${reporter.failed === 0 ? "All" : `${reporter.passed} of ${reporter.passed + reporter.failed}`} claims were found true.`);
 }
