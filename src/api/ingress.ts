@@ -9,7 +9,7 @@ import type { Certificate } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
 import { certificateName, optionsOf } from "../core/model/ingress.ts";
-import { type State, versionKey } from "../core/model/world.ts";
+import type { World } from "../core/model/world.ts";
 import { findProblems } from "../core/problems/find-problems.ts";
 import { accessLogStream } from "./access-log-stream.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
@@ -19,9 +19,10 @@ import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
 import { waitForRoutes } from "./route-propagation.ts";
 import type * as contract from "../contract/ingress.ts";
-import { summarizeService, serviceView } from "./services.ts";
+import { summarizeService, serviceView, tasksByService } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
+import { unservedRoutes } from "./unserved-routes.ts";
 import { optionalField } from "./view-helpers.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -30,7 +31,7 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
     certificateView(record, (name) => backend.renewalJitterOf(name));
 
   return {
-    "GET /v1/ingress": () => ingressRouteViews(backend.world().state),
+    "GET /v1/ingress": () => ingressRouteViews(backend.world(), backend.nowMs()),
     ...trafficHandlers(deps),
     "POST /v1/services/{ref}/maintenance": async ({ params, body, actor, ifMatch }) => {
       const service = resolveService(backend.world().state, params.ref);
@@ -112,10 +113,16 @@ function trafficHandlers(deps: ApiDependencies) {
  * Returns all ingress routes, sorted by host, then path. `trouble` is the last error in obtaining the route's
  * certificate.
  */
-function ingressRouteViews(state: State): readonly IngressRouteView[] {
+function ingressRouteViews(world: World, nowMs: number): readonly IngressRouteView[] {
+  const { state } = world;
+  const tasks = tasksByService(world);
   const views = [...state.service.values()].flatMap((service) => {
-    const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
-    return (spec?.ingress ?? []).map((route): IngressRouteView => {
+    const summary = summarizeService(world, service, tasks.get(service.id) ?? []);
+    const { ingress = [] } = summary.version.spec;
+    if (ingress.length === 0) return [];
+    const reasons = new Map(unservedRoutes(world, summary).map(({ route, reason }) => [route, reason]));
+    const outage = summary.healthy.length === 0 ? serviceView(world, nowMs, summary).problem?.reason : undefined;
+    return ingress.map((route): IngressRouteView => {
       const { host, path, port, tls } = route;
       const name = certificateName(route);
       const certificate = name === undefined ? undefined : state.certificate.get(name);
@@ -127,6 +134,7 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
         tls: typeof tls === "string" ? tls : `certificate ${tls.certificate}`,
         ...optionalField("certificate", name === undefined ? undefined : certificateState(certificate)),
         ...optionalField("trouble", certificate?.lastError),
+        ...optionalField("problem", reasons.get(`${host}${path}`) ?? outage),
         options: Object.keys(optionsOf(route)).sort(),
         maintenance: service.maintenance === true,
       };

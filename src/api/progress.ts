@@ -11,6 +11,7 @@ import {
 } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
+import { formatPorts } from "../core/facts/served-ports.ts";
 import {
   failedAttempts,
   hasCompletedUnexpectedly,
@@ -460,6 +461,11 @@ function waitingMessage(
   const rollout = world.state.rollout.get(service.id);
   if (rollout?.state === "trial" && rollout.toVersion === service.version)
     return `${updatedCount} new tasks are healthy beside the old ones`;
+  const awaitedPorts = (rollout?.state === "updating" ? (rollout.requiredPorts ?? []) : []).filter((port) =>
+    activeTasks.every(({ id }) => world.state.taskStatus.get(id)?.ports?.open.includes(port) === false),
+  );
+  if (updatedCount > 0 && awaitedPorts.length > 0)
+    return `waiting for a task to listen on ${formatPorts(awaitedPorts)}`;
   if (updatedCount >= desiredTaskCount) return "waiting for old tasks to stop";
   const hasOutdatedTasks = activeTasks.some((task) => !isTaskUpToDate(world.state, service, version, task));
   return `${updatedCount} of ${desiredTaskCount} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;

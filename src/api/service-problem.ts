@@ -11,6 +11,7 @@ import { runsOf } from "../core/facts/jobs.ts";
 import { engineDownCondition } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
 import { formatRoundedDuration, isPausedByFailure, progressDeadlineMs } from "../core/facts/rollouts.ts";
+import { closedPortReason } from "../core/facts/served-ports.ts";
 import {
   failureCauseOf,
   hasCompletedUnexpectedly,
@@ -38,6 +39,7 @@ import { downNodeOf, misplacedVolumeOf } from "../core/problems/causing-node.ts"
 import { unavailableVolumeHint, taskUnavailableVolumeHint } from "./data-hint.ts";
 import type { ServiceSummary } from "./services.ts";
 import { taskView } from "./tasks.ts";
+import { unservedRoutes } from "./unserved-routes.ts";
 import { optionalField } from "./view-helpers.ts";
 
 const PLACEMENT_HINT =
@@ -82,7 +84,7 @@ const RULES: readonly Rule[] = [
     hint: "davit status says why its volume is on hold",
   },
   {
-    applies: (_, status) => isNotListening(status),
+    applies: (task, status) => isNotListening(status) || lacksRequiredPort(task, status),
     cause: "not_listening",
     hint: "the task runs, but cannot be reached: correct the Compose file and deploy it again",
   },
@@ -149,7 +151,28 @@ export function serviceProblem(
           ? firstTaskProblem(world, nowMs, service, usage)
           : endedTaskProblem(world, service, activeTasks)) ??
         slowStartProblem(world, nowMs, summary));
-  return problem !== undefined && isUpdateHalted ? { ...problem, hasFailedUpdate: true } : problem;
+  const withRoutes = withRouteProblem(world, summary, problem);
+  return withRoutes !== undefined && isUpdateHalted ? { ...withRoutes, hasFailedUpdate: true } : withRoutes;
+}
+
+/** Adds the routes without a listening task to a service's problem. Without another problem, they are the problem. */
+function withRouteProblem(
+  world: World,
+  summary: ServiceSummary,
+  problem: ServiceView["problem"],
+): ServiceView["problem"] {
+  const routes = unservedRoutes(world, summary);
+  if (routes[0] === undefined) return problem;
+  const { reason, taskId } = routes[0];
+  const slowStartHint =
+    summary.healthy.length === 0 ? ". If it is only slow to start, raise healthcheck.start_period" : "";
+  const hint = `read the logs (davit service logs ${summary.service.name}), then correct the program or the route's port${slowStartHint}`;
+  const isExplained =
+    problem !== undefined && (problem.cause !== "not_listening" || hasFailedUpdate(world, summary.service));
+  return {
+    ...(isExplained ? problem : { cause: "not_listening", reason, hint, taskId }),
+    unservedRoutes: routes.map(({ route }) => route),
+  };
 }
 
 function hasFailedUpdate({ state }: World, { id }: Service): boolean {
@@ -359,6 +382,15 @@ function hasProblem(world: World, task: Task, liveTasks: readonly Task[]): boole
  */
 function isNotListening(status: TaskStatus | undefined): boolean {
   return status?.healthy === true && status.reason !== "" && status.unresizedTo === undefined;
+}
+
+/** Whether the task is unhealthy for a port that its update requires, and not for its health check. */
+function lacksRequiredPort({ requiredPorts }: Task, status: TaskStatus | undefined): boolean {
+  return (
+    status?.healthy === false &&
+    status.probeAnswer === undefined &&
+    closedPortReason(status, requiredPorts) !== undefined
+  );
 }
 
 /**

@@ -26,7 +26,7 @@ const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       route.tls,
       route.certificate ?? "-",
       route.maintenance ? "maintenance" : route.options.join(", ") || "-",
-      truncate(route.trouble ?? "", 120),
+      truncate(route.problem ?? route.trouble ?? "", 120),
     ]);
     printResult(this, renderTable(["ROUTE", "SERVICE", "TLS", "CERTIFICATE", "OPTIONS", "ERROR"], rows));
   },

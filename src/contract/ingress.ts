@@ -23,6 +23,8 @@ const ingressRouteSchema = z
     certificate: optional(certificateStateSchema),
     /** The last error in issuing or renewing the certificate. */
     trouble: optional(text),
+    /** Why the route has no working task. Absent while its service starts, sleeps or is stopped. */
+    problem: optional(text),
     /** Names of the options that are set on the route. */
     options: z.array(text),
     maintenance: z.boolean(),

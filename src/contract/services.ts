@@ -153,6 +153,8 @@ const serviceFields = {
       isCrashLoop: optional(z.literal(true)),
       /** Set while an update is paused because it has failed. */
       hasFailedUpdate: optional(z.literal(true)),
+      /** The routes (host name and path) on whose port no task listens. */
+      unservedRoutes: optional(z.array(text)),
     }),
   ),
   /** Set if the service's ingress routes show the maintenance page. */

@@ -15,6 +15,7 @@ import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { AgentCore } from "../../workers/agent/agent-core.ts";
 import { bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
+import type { ListeningSocket } from "../../workers/agent/host/listening.ts";
 import type { ProbeResult } from "../../workers/agent/tasks/prober.ts";
 import type { Freezer } from "../../workers/agent/sleep/light-sleep.ts";
 import type { PeerDeps } from "../../workers/agent/peers/peers.ts";
@@ -110,6 +111,9 @@ export class AgentWorld {
   freezer: Freezer | undefined;
   /** Probe results by task. */
   readonly probes = new Map<TaskId, ProbeResult>();
+  /** What every container listens on, such as "any:80". */
+  listeners: readonly string[] = [];
+  socketTableReads = 0;
   /** Processes outside davit that use a host port, keyed like "8080/tcp". */
   readonly portOwners = new Map<string, string>();
   /** The resolv.conf path of each task. */
@@ -150,6 +154,14 @@ export class AgentWorld {
     return this.#core;
   }
 
+  #readSocketTable(): readonly ListeningSocket[] {
+    this.socketTableReads += 1;
+    return this.listeners.map((listener) => {
+      const [address = "", port] = listener.split(":");
+      return { port: `${port}/tcp`, address, inode: "1" };
+    });
+  }
+
   async start(): Promise<this> {
     this.#stop = new AbortController();
     let nonces = 0;
@@ -168,6 +180,7 @@ export class AgentWorld {
         issuerKeys,
         freezer: this.freezer,
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, output: "" } },
+        sockets: { listeners: () => this.#readSocketTable(), counters: () => String(this.listeners.length) },
         runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,
         portOwners: () => (port) => this.portOwners.get(port),

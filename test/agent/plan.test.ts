@@ -118,6 +118,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     uptimeMs: 0,
     leaseLeftMs: () => 0,
     watchdog: { problem: () => undefined, hasKilled: () => false },
+    portScanOf: () => undefined,
     describePortOwner: () => undefined,
     bootId: "boot-1",
     nowMs: NOW_MS,

@@ -1,27 +1,19 @@
-// Tests when a task without a health check becomes ready for connections: once it listens on its ports, or after a
-// timeout.
+// Tests how listening ports decide when a task becomes ready for connections, and what its agent reports about them.
 
-import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readinessPortsOf, withExposedPorts } from "../../src/core/assignments/readiness-ports.ts";
 import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
 import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/assignments.ts";
-import { type ListeningSocket, readListenersOfProcess } from "../../workers/agent/host/listening.ts";
-import type { ListenProbe } from "../../workers/agent/plan/types.ts";
-import { evaluateListening, probeListening } from "../../workers/agent/tasks/probe-listening.ts";
+import { readListenersOfProcess, readSocketCounters } from "../../workers/agent/host/listening.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 import { template } from "../fakes/world-model.ts";
-import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
+import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
-function listen(called: readonly number[], declared: readonly number[] = []): ListenProbe {
-  return { kind: "listen", pid: 1, called, declared };
-}
-
-function sockets(...places: readonly string[]): readonly ListeningSocket[] {
-  return places.map((place) => {
-    const at = place.lastIndexOf(":");
-    return { port: `${place.slice(at + 1)}/tcp`, address: place.slice(0, at), inode: "1" };
-  });
+async function started(changes: Partial<TaskAssignment>, ...listeners: readonly string[]): Promise<AgentWorld> {
+  const world = await new AgentWorld().start();
+  world.listeners = listeners;
+  await world.assign(taskAssignmentOf(1, changes));
+  return world;
 }
 
 /** Returns the assignment fields of a task that receives traffic on a port, by default port 80. */
@@ -76,60 +68,50 @@ describe("the ports that a task must listen on", () => {
 });
 
 describe("readiness from a container's listening sockets", () => {
-  test("a container is ready when it listens on all ports that receive traffic, whatever other ports its image declares", () => {
-    expect(evaluateListening(listen([80], [9000]), sockets("any:80"))).toEqual({ ok: true, output: "" });
-    expect(evaluateListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
-  });
+  test.each(["any:80", "10.210.1.10:80"])(
+    "a task that listens on %s is ready within 20 ms, whatever other ports are declared",
+    async (listener) => {
+      const world = await started(awaitingPorts({ declared: [9000] }), listener);
+      await world.clock.advance(20);
+      expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
+    },
+  );
 
-  test("the readiness check waits up to 10 s, without a warning, for a container that listens on only some required ports or lacks only optional ones", () => {
-    const late = { ok: false, output: "", graceMs: 10_000 };
-    expect(evaluateListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
-    expect(evaluateListening(listen([], [5671, 5672]), sockets())).toEqual(late);
+  test("a task that listens on only some of its ports is ready after 10 s, without a warning", async () => {
+    const world = await started(awaitingPorts({ called: [80, 443] }), "any:80");
+    await world.clock.advance(9_000);
+    expect(world.status(1)?.healthy).toBeUndefined();
+    await world.clock.advance(1_100);
+    expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
   });
 
   test.each([
-    [sockets("any:8081"), "nothing listens on ports 80 and 443 in the container, only on port 8081"],
-    [sockets("127.0.0.1:80"), "port 80 is open only on the container's loopback address"],
-    [sockets("00000000000000000000000001000000:443"), "port 443 is open only on the container's loopback address"],
-    [sockets("000080FE000000000000000001000000:80"), "port 80 is open only on an IPv6 address"],
-  ])(
-    "when a container is reachable on none of its required ports, readiness waits up to a minute and explains why: %#",
-    (found, words) => {
-      const judged = evaluateListening(listen([80, 443]), found);
-      expect(judged).toMatchObject({ ok: false, graceMs: 60_000 });
-      expect(judged.output).toContain(words);
-    },
-  );
-
-  test("a container that listens on an additional port is never rated as less ready than without that port", () => {
-    const number = fc.integer({ min: 1, max: 6 });
-    const numbers = fc.uniqueArray(number, { maxLength: 4 });
-    const place = fc.tuple(fc.constantFrom("any", "127.0.0.1", "10.0.0.2", "0".repeat(31) + "1"), number);
-    const excuse = (found: readonly ListeningSocket[], probe: ListenProbe): number => {
-      const judged = evaluateListening(probe, found);
-      return judged.ok ? 0 : (judged.graceMs ?? Infinity);
-    };
-    fc.assert(
-      fc.property(numbers, numbers, fc.array(place), place, (calledPorts, declared, places, more) => {
-        const probe = listen(calledPorts, declared);
-        const found = sockets(...places.map(([address, port]) => `${address}:${port}`));
-        const after = [...found, ...sockets(`${more[0]}:${more[1]}`)];
-        expect(excuse(after, probe)).toBeLessThanOrEqual(excuse(found, probe));
-      }),
-      { numRuns: 300 },
-    );
+    ["any:8081", "nothing listens on ports 80 and 443 in the container, only on port 8081"],
+    ["127.0.0.1:80", "port 80 is open only on the container's loopback address"],
+    ["00000000000000000000000001000000:443", "port 443 is open only on the container's loopback address"],
+    ["000080FE000000000000000001000000:80", "port 80 is open only on an IPv6 address"],
+  ])("a task that listens only on %s explains why it cannot be reached", async (listener, words) => {
+    const world = await started(awaitingPorts({ called: [80, 443] }), listener);
+    await world.clock.advance(61_000);
+    expect(world.status(1)?.reason).toContain(words);
   });
 
-  test.each(["0.0.0.0", "::"])(
-    "a process that listens on %s passes the probe, and fails it after it has stopped",
-    (hostname) => {
-      const server = Bun.listen({ hostname, port: 0, socket: { data: () => undefined } });
-      const probe = { ...listen([server.port]), pid: process.pid };
-      const whileListening = probeListening(probe);
-      server.stop(true);
-      expect([whileListening.ok, probeListening(probe).ok]).toEqual([true, false]);
-    },
-  );
+  test.each([
+    ["0.0.0.0", "tcp"],
+    ["::", "tcp6"],
+  ] as const)("a listener on %s is in the table %s until it stops", (hostname, table) => {
+    const server = Bun.listen({ hostname, port: 0, socket: { data: () => undefined } });
+    const listener = expect.objectContaining({ port: `${server.port}/tcp`, address: "any" });
+    const whileListening = readListenersOfProcess(process.pid, table);
+    server.stop(true);
+    expect(whileListening).toContainEqual(listener);
+    expect(readListenersOfProcess(process.pid, table)).not.toContainEqual(listener);
+  });
+
+  test("a process has socket counters until it has exited", () => {
+    expect(readSocketCounters(process.pid)).toMatch(/^-?\d+ \d+$/);
+    expect(readSocketCounters(2 ** 30)).toBeUndefined();
+  });
 
   test("listening sockets are read from the network namespace of a process, and there are none for a process that has exited", () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
@@ -144,43 +126,37 @@ describe("readiness from a container's listening sockets", () => {
 });
 
 describe("readiness of a task without a health check", () => {
-  const closed = { ok: false, output: "nothing listens on port 80", graceMs: 60_000 };
-
-  test("a task is ready as soon as it listens on its port, and is not checked again afterwards", async () => {
+  test("a task is ready as soon as it listens on its port, and stays ready with a warning when it stops listening", async () => {
     const world = await new AgentWorld().start();
-    world.probes.set(taskId(1), closed);
     await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(10_000);
     expect(world.status(1)).toMatchObject({ state: "running", reason: "waits until it listens on port 80" });
     expect(world.status(1)?.healthy).toBeUndefined();
-    world.probes.delete(taskId(1));
+    world.listeners = ["any:80"];
     await world.clock.advance(1_000);
     expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
-    world.probes.set(taskId(1), closed);
-    await world.clock.advance(120_000);
-    expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
-  });
-
-  test("a task that listens immediately is ready within 20 ms", async () => {
-    const world = await new AgentWorld().start();
-    await world.assign(taskAssignmentOf(1, awaitingPorts()));
-    await world.clock.advance(20);
-    expect(world.status(1)?.healthy).toBe(true);
+    world.listeners = [];
+    await world.clock.advance(30_000);
+    expect(world.status(1)).toMatchObject({ healthy: true, reason: "nothing listens on port 80 in the container" });
   });
 
   test("a task that listens on no port is ready after a minute, with a warning that survives an agent restart", async () => {
     const world = await new AgentWorld().start();
-    world.probes.set(taskId(1), closed);
     await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(59_000);
     expect(world.status(1)?.healthy).toBeUndefined();
     await world.clock.advance(2_500);
-    const warned = { state: "running", attempt: 1, healthy: true, reason: "nothing listens on port 80" };
+    const warned = {
+      state: "running",
+      attempt: 1,
+      healthy: true,
+      reason: "nothing listens on port 80 in the container",
+    };
     expect(world.status(1)).toMatchObject(warned);
     await world.stop();
     await world.start();
     expect(world.status(1)).toMatchObject(warned);
-    world.probes.delete(taskId(1));
+    world.listeners = ["any:80"];
     await world.clock.advance(2_000);
     expect(world.status(1), "it listens by now").toMatchObject({ healthy: true, reason: "" });
   });
@@ -188,7 +164,6 @@ describe("readiness of a task without a health check", () => {
   test("a task waits for the ports that its image declares, and a task without any port waits for its minimum ready time", async () => {
     const world = await new AgentWorld().start();
     world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, [6379]);
-    world.probes.set(taskId(1), { ok: false, output: "", graceMs: 10_000 });
     await world.assign(taskAssignmentOf(1, awaitingPorts({ called: [] })));
     await world.clock.advance(9_000);
     expect(world.status(1)).toMatchObject({ reason: "waits until it listens on port 6379, for up to 10 s" });
@@ -203,7 +178,6 @@ describe("readiness of a task without a health check", () => {
 
   test("when a container exits before it listens on its port, the task's next attempt gets the full readiness timeout again", async () => {
     const world = await new AgentWorld().start();
-    world.probes.set(taskId(1), closed);
     await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(50_000);
     world.engine.exit("c1", 1);
@@ -214,7 +188,6 @@ describe("readiness of a task without a health check", () => {
 
   test("when a container is restarted outside davit, it gets the full timeout again to start listening", async () => {
     const world = await new AgentWorld().start();
-    world.probes.set(taskId(1), closed);
     await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(50_000);
     const [container] = world.engine.running;
@@ -225,5 +198,74 @@ describe("readiness of a task without a health check", () => {
     expect(world.status(1)?.healthy, "20 s after its restart").toBeUndefined();
     await world.clock.advance(42_000);
     expect(world.status(1)?.healthy).toBe(true);
+  });
+});
+
+const { health } = taskAssignmentOf(1);
+
+describe.each<[string, Partial<TaskAssignment>]>([
+  ["without a health check", { ...awaitingPorts(), watchedPorts: [80] }],
+  ["with a health check that passes", { health: { ...health, probe: { kind: "tcp", port: 81 } }, watchedPorts: [80] }],
+  ["with a settle time", { settleMs: 2_000, watchedPorts: [80] }],
+])("the watched ports of a task %s", (_, watched) => {
+  const required = { ...watched, requiredPorts: [80] };
+  const closed = { open: [], closed: [{ port: 80 }] };
+
+  test("a task that lacks a required port is unhealthy after a minute, keeps running, and recovers when it listens", async () => {
+    const world = await started(required, "127.0.0.1:80");
+    await world.clock.advance(59_000);
+    expect(world.status(1)?.healthy).toBeUndefined();
+    await world.clock.advance(4_000);
+    const failed = { healthy: false, reason: expect.stringMatching(/loopback.*start_period/), ports: closed };
+    expect(world.status(1)).toMatchObject(failed);
+    await world.stop();
+    await world.start();
+    await world.clock.advance(5_000);
+    expect(world.status(1)).toMatchObject(failed);
+    world.listeners = ["any:80"];
+    await world.clock.advance(5_000);
+    expect(world.status(1)).toMatchObject({ healthy: true, attempt: 1, reason: "", ports: { open: [80] } });
+  });
+
+  test("a slow starter neither fails nor reports a closed port within its start period", async () => {
+    const world = await started({ ...required, health: { ...health, ...watched.health, startPeriodMs: 180_000 } });
+    await world.clock.advance(170_000);
+    expect([world.status(1)?.healthy, world.status(1)?.ports]).toEqual([undefined, undefined]);
+    world.listeners = ["any:80"];
+    await world.clock.advance(1_000);
+    expect(world.status(1)?.healthy).toBe(true);
+  });
+
+  test("a port is no longer required after a restart of a task that has listened on it", async () => {
+    const world = await started(required, "any:80");
+    await world.clock.advance(10_000);
+    world.listeners = [];
+    world.engine.exit("c1", 1);
+    await world.clock.advance(80_000);
+    expect(world.status(1)).toMatchObject({ attempt: 2, healthy: true, ports: closed });
+  });
+
+  test("a port that never opens is reported within 30 s", async () => {
+    const world = await started(watched);
+    await world.clock.advance(26_000);
+    expect(world.status(1)?.ports).toMatchObject(closed);
+  });
+
+  test("a port that closes is reported within 30 s, but not at once", async () => {
+    const world = await started(watched, "any:80");
+    await world.clock.advance(60_100);
+    world.listeners = [];
+    await world.clock.advance(19_000);
+    expect(world.status(1)).toMatchObject({ reason: "", ports: { open: [80], closed: [] } });
+    await world.clock.advance(7_000);
+    expect(world.status(1)).toMatchObject({ healthy: true, ports: closed });
+  });
+
+  test("no socket table is read while the counters show no change", async () => {
+    const world = await started(watched, "any:80");
+    await world.clock.advance(10_000);
+    world.socketTableReads = 0;
+    await world.clock.advance(120_000);
+    expect(world.socketTableReads).toBe(0);
   });
 });

@@ -43,6 +43,7 @@ import { type Freezer, LightSleep, type RunningContainer } from "./sleep/light-s
 import { EngineOutageMonitor } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
 import { EngineWatch, type EngineListener } from "./tasks/engine-watch.ts";
+import { PortWatcher } from "./tasks/port-watcher.ts";
 import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
 
@@ -161,6 +162,7 @@ export class AgentCore implements SharedSessionState {
       assignments: this.assignments,
       runs: this.runs,
       prober,
+      portWatcher: new PortWatcher(ports.sockets, ports.clock, () => this.#reconciler.wake()),
       configs: this.#configs,
       secrets: this.#secrets,
       configSource: () => this.#configFetcher(),

@@ -18,6 +18,7 @@ import type { ServiceActivityReporter } from "./network/activator/service-activi
 import type { PeerDeps } from "./peers/peers.ts";
 import type { IssuerKeys } from "./session/issuer.ts";
 import type { Freezer } from "./sleep/light-sleep.ts";
+import type { SocketReader } from "./tasks/port-watcher.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
 import type { ConcurrencyLimits, CreatePortOwnerLookup } from "./tasks/reconciler.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
@@ -36,6 +37,7 @@ export type AgentPorts = {
   readonly signer: Signer;
   readonly issuerKeys: IssuerKeys;
   readonly probes: ProbeRunner;
+  readonly sockets: SocketReader;
   /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
   readonly runningContainerIds: () => ReadonlySet<string>;
   /**

@@ -36,7 +36,7 @@ import { createProbeRunner } from "./tasks/probes.ts";
 import { startDiskRecovery } from "./host/disk-recovery.ts";
 import { HostReporter } from "./host/host-reporter.ts";
 import { readIpv6Addresses } from "./host/ipv6-addresses.ts";
-import { createPortOwnerLookup } from "./host/listening.ts";
+import { createPortOwnerLookup, readListenersOfProcess, readSocketCounters } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeInfoReader } from "./host/node-info.ts";
 import { applyPriorities } from "./host/priorities.ts";
@@ -296,6 +296,7 @@ async function createComponents(
       logStore,
       issuerKeys,
       probes: createProbeRunner(engine, clock),
+      sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
       runningContainerIds: liveContainers,
       watchdog: new HostWatchdog({ run: runOnHost, engine, clock, log, runtimeDir: paths.runtimeDir }),
       portOwners: createPortOwnerLookup,

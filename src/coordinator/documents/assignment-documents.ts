@@ -7,6 +7,7 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
+import { routedVersionOf } from "../../core/assignments/readiness-ports.ts";
 import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
 import { usedConfigIds, nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
 import type { Hasher } from "../../ports/hasher.ts";
@@ -18,6 +19,7 @@ export type AssignmentSections = ReadonlyMap<string, Section>;
 type CacheEntry = {
   readonly key: string;
   readonly version: ServiceVersion | undefined;
+  readonly routedVersion: ServiceVersion | undefined;
   readonly volumeFacts: readonly unknown[];
   readonly section: Section;
 };
@@ -57,17 +59,19 @@ export class AssignmentDocuments {
 
   #taskEntry(state: State, task: Task): CacheEntry {
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
+    const routedVersion = routedVersionOf(state, task);
     const volumeFacts = task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
     const cached = this.#cache.get(task);
     if (
       cached !== undefined &&
       cached.version === version &&
+      cached.routedVersion === routedVersion &&
       cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
     )
       return cached;
     const assignment = taskAssignment(state, task);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
-    const entry = { key: taskSectionKey(task.id), version, volumeFacts, section };
+    const entry = { key: taskSectionKey(task.id), version, routedVersion, volumeFacts, section };
     this.#cache.set(task, entry);
     return entry;
   }

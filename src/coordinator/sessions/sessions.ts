@@ -319,6 +319,7 @@ export class NodeTaskIndex {
   /** Updates the index with committed changes, and returns the nodes whose assignments may have changed. */
   trackChanges(changes: readonly Change[], state: State): ReadonlySet<NodeId> {
     const affectedNodes = new Set<NodeId>();
+    const serviceIds = new Set<string>();
     for (const change of changes) {
       switch (change.kind) {
         case "task":
@@ -326,6 +327,10 @@ export class NodeTaskIndex {
           break;
         case "node":
           affectedNodes.add(asId(change.op === "put" ? change.record.id : change.id));
+          break;
+        // The ports that an agent watches follow the routes of the service's current version.
+        case "service":
+          if (change.op === "put") serviceIds.add(change.record.id);
           break;
         case "volumePin":
           if (change.op === "put") for (const id of change.record.nodeIds) affectedNodes.add(id);
@@ -339,6 +344,9 @@ export class NodeTaskIndex {
         default:
       }
     }
+    if (serviceIds.size > 0)
+      for (const { serviceId, nodeId } of state.task.values())
+        if (nodeId !== undefined && serviceIds.has(serviceId)) affectedNodes.add(nodeId);
     return affectedNodes;
   }
 

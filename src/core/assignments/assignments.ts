@@ -26,7 +26,7 @@ import {
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import { bindablePorts } from "../model/published-port.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { readinessPortsOf } from "./readiness-ports.ts";
+import { portFieldsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 
 /** Returns the key of a task's section. */
@@ -68,7 +68,6 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
   );
   const mainService = mainServiceOf(template);
-  const readinessPorts = readinessPortsOf(spec);
   return {
     kind: "task",
     taskId: task.id,
@@ -94,7 +93,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     restart: template.restart,
     isJob: isJobMode(spec.mode),
     settleMs: template.settleMs,
-    ...(readinessPorts === undefined ? {} : { awaits: readinessPorts }),
+    ...portFieldsOf(state, task, version),
     ...leaseOf(template),
     ...(acceptsConnections(spec) && task.isLastServing !== true
       ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }

@@ -1,6 +1,7 @@
 // Merges an agent's report into the stored status of a task. A status never moves backwards, even if reports arrive
 // twice, late or out of order. Pure.
 
+import { deepEqual } from "../model/canonical.ts";
 import { TASK_STATES, type TaskState, type TaskStatus } from "../model/records.ts";
 
 /** Returns a state's position in the task lifecycle. A status only moves forward. */
@@ -45,6 +46,7 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     a.reason === b.reason &&
     a.exitCode === b.exitCode &&
     a.healthy === b.healthy &&
+    deepEqual(a.ports, b.ports) &&
     a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&
     a.containerId === b.containerId &&

@@ -1,9 +1,38 @@
-// Determines the TCP ports that show whether a task without a health check is ready. The task must listen on them
-// before it receives connections. Pure.
+// Determines the TCP ports that an agent watches for a task, and those on which the task must listen before it receives
+// connections. Pure.
 
-import type { ReadinessPorts } from "../model/assignments.ts";
+import { portMappingsOf, sortedPorts } from "../facts/served-ports.ts";
+import type { ReadinessPorts, TaskAssignment } from "../model/assignments.ts";
 import { FUNCTION_PORT, isServerlessFunction } from "../model/function.ts";
+import type { ServiceVersion, Task } from "../model/records.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
+import { type State, versionKey } from "../model/world.ts";
+
+/** Returns the version whose routes lead to a task: its service's current one. A change of routes replaces no task. */
+export function routedVersionOf(state: State, { serviceId, specVersion }: Task): ServiceVersion | undefined {
+  return state.serviceVersion.get(versionKey(serviceId, state.service.get(serviceId)?.version ?? specVersion));
+}
+
+/** Returns the fields of a task's assignment that are about listening. `version` is the task's own. */
+export function portFieldsOf(
+  state: State,
+  task: Task,
+  version: ServiceVersion,
+): Pick<TaskAssignment, "awaits" | "watchedPorts" | "requiredPorts"> {
+  const routed = routedVersionOf(state, task) ?? version;
+  const withRoutes = { ...version.spec, ingress: routed.spec.ingress ?? [] };
+  const spec = routed.templateHash === version.templateHash ? withRoutes : version.spec;
+  const portsOf = (from: ServiceSpec): readonly number[] => portMappingsOf(from).map(({ port }) => port);
+  const awaits = readinessPortsOf(spec);
+  const ownPorts = portsOf(spec);
+  const watchedPorts = sortedPorts([...ownPorts, ...portsOf(withRoutes)]);
+  const requiredPorts = (task.requiredPorts ?? []).filter((port) => ownPorts.includes(port));
+  return {
+    ...(awaits === undefined ? {} : { awaits }),
+    ...(watchedPorts.length === 0 ? {} : { watchedPorts }),
+    ...(requiredPorts.length === 0 ? {} : { requiredPorts }),
+  };
+}
 
 /**
  * Returns the ports that davit routes connections to (`called`) and the ports that are only exposed (`declared`).
@@ -24,8 +53,8 @@ export function readinessPortsOf({
     return undefined;
   const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
   const functionPorts = isServerlessFunction(container) ? [FUNCTION_PORT] : [];
-  const routed = sortedUnique([...functionPorts, ...published, ...ingress.map(({ port }) => port)]);
-  return { called: routed, declared: sortedUnique(scale?.ports ?? exposed).filter((port) => !routed.includes(port)) };
+  const routed = sortedPorts([...functionPorts, ...published, ...ingress.map(({ port }) => port)]);
+  return { called: routed, declared: sortedPorts(scale?.ports ?? exposed).filter((port) => !routed.includes(port)) };
 }
 
 /**
@@ -46,9 +75,5 @@ export function withExposedPorts(spec: ServiceSpec, ports: readonly number[]): S
     readinessPorts.called.length + readinessPorts.declared.length > 0
   )
     return spec;
-  return { ...spec, exposed: sortedUnique(ports).slice(0, MAX_EXPOSED_PORTS) };
-}
-
-function sortedUnique(ports: readonly number[]): readonly number[] {
-  return [...new Set(ports)].toSorted((a, b) => a - b);
+  return { ...spec, exposed: sortedPorts(ports).slice(0, MAX_EXPOSED_PORTS) };
 }

@@ -57,6 +57,10 @@ export type TaskAssignment = {
    * running for `settleMs`.
    */
   readonly awaits?: ReadinessPorts;
+  /** The agent reports whether the task listens on these TCP ports, for as long as it runs. */
+  readonly watchedPorts?: readonly number[];
+  /** The watched ports without which the task does not become healthy, even if its health check passes. */
+  readonly requiredPorts?: readonly number[];
   /**
    * The task lease: the task may run for this long after the last heartbeat that the coordinator acknowledged for these
    * assignments. If absent, there is no limit.

@@ -317,6 +317,8 @@ export type Task = {
    * of failed attempts until then.
    */
   readonly resize?: { readonly fromVersion: number; readonly atMs: WallMs; readonly failures: number };
+  /** For a task that an update created: the `requiredPorts` of its rollout. */
+  readonly requiredPorts?: readonly number[];
   /** The task that this one replaces, if any. */
   readonly replaces?: TaskId;
   /** The node creates the container but does not start it yet, because the replaced task must stop first. */
@@ -337,6 +339,12 @@ export type Task = {
 
 export const TASK_HISTORY_LIMIT = 5;
 
+/** Whether clients can reach a task's watched ports. A port that the task may be about to open is in neither list. */
+export type PortReport = {
+  readonly open: readonly number[];
+  readonly closed: readonly { readonly port: number; readonly reason: string }[];
+};
+
 /** The status of a task as reported by the node's agent. Written by sessions only. Key: the task's id. */
 export type TaskStatus = {
   readonly id: TaskId;
@@ -355,6 +363,8 @@ export type TaskStatus = {
   readonly exitCode?: number;
   /** Absent if there is no health check, or before its first result. */
   readonly healthy?: boolean;
+  /** Absent before the first result, and from older agents. */
+  readonly ports?: PortReport;
   /** When this attempt's container started, by the agent's wall clock. */
   readonly startedAtMs?: WallMs;
   readonly containerId?: string;

@@ -17,6 +17,8 @@ export type Rollout = {
   readonly startedAtMs: WallMs;
   readonly completedAtMs?: WallMs;
   readonly message: string;
+  /** The TCP ports on which the new tasks must listen, because the old ones served their clients. */
+  readonly requiredPorts?: readonly number[];
   /** Set while the rollout is blocked by a dependency. `message` names that service. */
   readonly isBlocked?: true;
   /** When the last batch became healthy. The next batch starts `delayMs` later. */

@@ -551,6 +551,11 @@ export class ClusterView {
       ?.reason;
   }
 
+  hasSidecars({ id }: Service): boolean {
+    this.#sidecarsByMainId ??= sidecarsByMainId(this.#world.state);
+    return this.#sidecarsByMainId.has(id);
+  }
+
   /**
    * Returns the reason why a task must move to a node on which its sidecars can run, if there is such a node. Sidecars
    * are services that share the task's network.
@@ -558,9 +563,8 @@ export class ClusterView {
   sidecarMoveReason(task: EvaluatedTask): string | undefined {
     const { serviceId, specVersion, slot, nodeId } = task.record;
     const { state } = this.#world;
-    this.#sidecarsByMainId ??= sidecarsByMainId(state);
     const [service, node] = [state.service.get(serviceId), this.node(nodeId)];
-    if (service === undefined || node === undefined || !this.#sidecarsByMainId.has(serviceId)) return undefined;
+    if (service === undefined || node === undefined || !this.hasSidecars(service)) return undefined;
     const failure = sidecarFailure(this.usage, task.record, { node, status: this.nodeStatus(node.id) });
     if (failure === undefined) return undefined;
     const isReplaced = this.usage

@@ -9,6 +9,7 @@ import type { Rollout } from "../model/rollout.ts";
 import type { Allocation, Placement } from "../place/place.ts";
 import { placementRequest, volumeNames } from "../place/placement-request.ts";
 import type { ClusterView } from "./cluster-view.ts";
+import { requiredPortsField } from "./rollout/required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 import type { Step } from "./step.ts";
 import { type Wait, waitFields } from "./wait.ts";
@@ -80,7 +81,8 @@ export class PlanBuilder {
     this.steps.push({ kind: "create", task, reason, ...(volumes.length === 0 ? {} : { volumes }) });
   }
 
-  #newTask({ service, taskSet }: ServiceSnapshot, input: NewTask): Task {
+  #newTask(snapshot: ServiceSnapshot, input: NewTask): Task {
+    const { service, taskSet } = snapshot;
     const { template } = this.view.requireVersion(service.id, input.version).spec;
     return {
       id: this.#newId<"task">(),
@@ -94,6 +96,7 @@ export class PlanBuilder {
       hostPorts: [],
       volumes: volumeNames(template, input.slot),
       weight: taskSet?.weight ?? 100,
+      ...(input.version === service.version ? requiredPortsField(this.view, snapshot) : {}),
       ...(input.replaces === undefined ? {} : { replaces: input.replaces }),
       ...(input.boundNodeId === undefined ? {} : { boundNodeId: input.boundNodeId }),
       ...(input.run === undefined ? {} : { run: input.run }),

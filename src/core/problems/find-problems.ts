@@ -21,6 +21,7 @@ import type { AgeMsOf } from "./data-advice.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { restoreProblems } from "./restore.ts";
+import { withUnservedRoutes } from "./routes.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { standbyProblems } from "./standby.ts";
 import { grantProblems, tokenProblems } from "./tokens.ts";
@@ -58,7 +59,9 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
   const runtimeFailures = findRuntimeFailures(views.tasks, views.rejectedTasks ?? []);
   return [
     ...views.nodes.flatMap((node) => nodeProblems(node, views, runtimeFailures.get(node.id))),
-    ...views.services.flatMap(serviceProblems),
+    ...views.services.flatMap((service) =>
+      serviceProblems(service).map((problem) => withUnservedRoutes(problem, service)),
+    ),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.volumeWaitHintOf),

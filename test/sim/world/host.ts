@@ -241,6 +241,7 @@ export class Host implements NetworkMachine {
               this.engine.probe(target.containerId),
             ),
         },
+        sockets: { listeners: () => [], counters: () => undefined },
         runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,
         checkAndRecordVolumeUse: this.admitTask,

@@ -70,6 +70,19 @@ export function readListenersOfProcess(pid: number, table: "tcp" | "tcp6"): read
 }
 
 /**
+ * Returns two TCP counters of a process's network namespace: the sockets that are not connected, which are mostly
+ * listeners, and the resets that were sent, as for a refused connection.
+ */
+export function readSocketCounters(pid: number): string | undefined {
+  const read = (file: string): string => tryRead(() => readFileSync(`/proc/${pid}/net/${file}`, "latin1")) ?? "";
+  const inUse = (file: string): number => Number(/^TCP6?: inuse (\d+)/m.exec(read(file))?.[1] ?? 0);
+  const [names, values] = (read("snmp").match(/^Tcp: .*/gm) ?? []).map((line) => line.split(" "));
+  if (names === undefined || values === undefined) return undefined;
+  const counter = (name: string): number => Number(values[names.indexOf(name)]);
+  return `${inUse("sockstat") + inUse("sockstat6") - counter("CurrEstab")} ${counter("OutRsts")}`;
+}
+
+/**
  * Reads only the start of a table, so the read stays fast even for a container with many connections. The start is
  * enough, because the kernel lists listening sockets before connections.
  */

@@ -1,35 +1,14 @@
-// Evaluates the health of a running container, and decides whether the agent must probe it. A task without a health
-// check is ready when it listens on its ports. Has no side effects.
+// Evaluates the health of a running container, and decides whether the agent must probe it. ports.ts adds
+// what depends on its listening sockets. Has no side effects.
 
 import { firstProtocolWithProbe } from "../../../src/core/protocol/agent-features.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { addressOf } from "./shared-network.ts";
-import type { AgentHealthCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
-
-/**
- * The time limit for waiting until a container listens on its ports. The limit applies in two cases. First, the
- * container listens on only some ports: some programs use fewer ports than are published. Second, the ports are
- * declared but neither published nor routed: many images declare ports for several programs.
- */
-export const PARTIAL_LISTEN_GRACE_MS = 10_000;
-
-/**
- * The timing of listen probes. They are cheap, so they run often at first and then once a second, until the task
- * listens or its time limit has passed (tasks/probe-listening.ts).
- */
-const LISTEN_CHECK = {
-  intervalMs: 1_000,
-  timeoutMs: 1_000,
-  retries: 1,
-  startPeriodMs: 0,
-  startIntervalMs: 1_000,
-} as const;
+import type { PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /** Returns the probe that the agent must run for the container, if any. */
 export function probeOf(assignment: TaskAssignment, container: ObservedContainer): { readonly probe?: ProbeTarget } {
-  const health = agentHealthCheckOf(assignment, container);
-  if (health === undefined) return {};
-  return { probe: targetOf(assignment, container.id, health, container.labels) };
+  return isProbedByAgent(assignment) ? { probe: targetOf(assignment, container.id, container.labels) } : {};
 }
 
 /**
@@ -39,39 +18,25 @@ export function probeOf(assignment: TaskAssignment, container: ObservedContainer
  */
 export function networkProbeOf(assignment: TaskAssignment, containerId: string): ProbeTarget | undefined {
   return isProbedByAgent(assignment) && "port" in assignment.health.probe && assignment.mainService === undefined
-    ? targetOf(assignment, containerId, assignment.health)
+    ? targetOf(assignment, containerId)
     : undefined;
 }
 
-function targetOf(
-  assignment: TaskAssignment,
-  containerId: string,
-  health: AgentHealthCheck,
-  labels?: ObservedContainer["labels"],
-): ProbeTarget {
-  return { containerId, taskId: assignment.taskId, address: addressOf(assignment, labels), health };
-}
-
-function agentHealthCheckOf(assignment: TaskAssignment, container: ObservedContainer): AgentHealthCheck | undefined {
-  if (isProbedByAgent(assignment)) return assignment.health;
-  const probe = listenProbe(assignment, container);
-  return probe === undefined ? undefined : { ...LISTEN_CHECK, probe };
+function targetOf(assignment: TaskAssignment, containerId: string, labels?: ObservedContainer["labels"]): ProbeTarget {
+  return { containerId, taskId: assignment.taskId, address: addressOf(assignment, labels), health: assignment.health };
 }
 
 /**
- * Returns the probe that checks whether the container listens. `awaits` lists the ports to wait for. `awaits.called`
- * has the published or routed ports, and `awaits.declared` has ports that are only declared. Returns undefined if the
- * container has a real health check, or if it has no known ports.
+ * Returns the ports that stand in for a health check: the published or routed ports (`called`), or the declared ports
+ * if there are none. Returns none if the container has a health check.
  */
-function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): ListenProbe | undefined {
+export function awaitedPorts({ awaits }: TaskAssignment, container: ObservedContainer): readonly number[] {
   const { pid, engineHealth, exposedPorts = [] } = container;
-  if (awaits === undefined || engineHealth !== undefined || pid === undefined) return undefined;
-  const declared = [...new Set([...awaits.declared, ...exposedPorts])];
-  if (awaits.called.length + declared.length === 0) return undefined;
-  return { kind: "listen", pid, called: awaits.called, declared };
+  if (awaits === undefined || engineHealth !== undefined || pid === undefined) return [];
+  return awaits.called.length > 0 ? awaits.called : [...new Set([...awaits.declared, ...exposedPorts])];
 }
 
-type Health =
+export type Health =
   /**
    * A healthy task may have a `warning`, which describes a problem to the user. The task still receives connections.
    * For an unhealthy task, `output` comes from the failed probe.
@@ -81,8 +46,8 @@ type Health =
   | { readonly kind: "pending"; readonly reason?: string; readonly wakeAtMs?: number };
 
 /**
- * Returns the container's health. A task without a health check is healthy when it listens. If it has no known ports,
- * it is healthy once it has run for `settleMs`.
+ * Returns the container's health apart from its ports. A task with neither a health check nor known ports is healthy
+ * once it has run for `settleMs`.
  */
 export function evaluateHealth(
   input: PlanInput,
@@ -103,30 +68,9 @@ export function evaluateHealth(
     if (engineHealth.status === "starting") return { kind: "pending" };
     return engineHealth.status === "healthy" ? { kind: "healthy" } : { kind: "unhealthy", output: engineHealth.output };
   }
-  const probe = listenProbe(assignment, container);
-  return probe === undefined
-    ? healthFromUptime(input, assignment, run)
-    : healthFromListening(input, probe, run, container);
-}
-
-/**
- * Derives health from the listen probe. A task that never listens is not stopped: it counts as ready once the probe's
- * time limit has passed.
- */
-function healthFromListening(
-  { healthResults }: PlanInput,
-  probe: ListenProbe,
-  run: TaskRun,
-  { id }: ObservedContainer,
-): Health {
-  const verdict = healthResults.get(id);
-  if (verdict !== undefined)
-    return verdict.output === "" ? { kind: "healthy" } : { kind: "healthy", warning: verdict.output };
-  // After an agent restart, a task that was already ready is probed again. No reason is reported for that wait.
-  if (run.status.healthy === true) return { kind: "pending" };
-  const { called: publishedOrRoutedPorts } = probe;
-  const limit = publishedOrRoutedPorts.length === 0 ? `, for up to ${PARTIAL_LISTEN_GRACE_MS / 1_000} s` : "";
-  return { kind: "pending", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}${limit}` };
+  return awaitedPorts(assignment, container).length > 0
+    ? { kind: "healthy" }
+    : healthFromUptime(input, assignment, run);
 }
 
 function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Health {
@@ -134,17 +78,6 @@ function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: Tas
   // If the wall clock was set back, the task must not stay pending for long.
   if (input.nowMs >= readyAtMs || readyAtMs > input.nowMs + assignment.settleMs) return { kind: "healthy" };
   return { kind: "pending", wakeAtMs: readyAtMs };
-}
-
-/** Returns the ports to wait for: the published or routed ports (`called`), or the declared ports if there are none. */
-export function awaitedPorts({ called, declared }: ListenProbe): readonly number[] {
-  return called.length > 0 ? called : declared;
-}
-
-/** Formats ports as "port 80", "ports 80 and 443" or "ports 1, 2 and 3". */
-export function formatPorts(ports: readonly number[]): string {
-  const last = ports.at(-1);
-  return ports.length < 2 ? `port ${last}` : `ports ${ports.slice(0, -1).join(", ")} and ${last}`;
 }
 
 /**

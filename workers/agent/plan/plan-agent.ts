@@ -4,7 +4,7 @@
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import { prepareBridge } from "./plan-prepare.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
-import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
+import type { AgentPlan, Operation, PlanInput, PortTarget, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
  * Plans every assigned task, and the removal of this cluster's containers whose task is no longer assigned. In the
@@ -14,6 +14,7 @@ export function planAgent(input: PlanInput): AgentPlan {
   const containersByTask = groupByTask(input);
   const operations = new Map<string, Operation>();
   const probes: ProbeTarget[] = [];
+  const portTargets: PortTarget[] = [];
   const runs: TaskRun[] = [];
   const removedTaskIds: TaskId[] = [];
   const unconvergedTaskIds = new Set<TaskId>();
@@ -29,6 +30,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (plan.run !== undefined && plan.run !== run) runs.push(plan.run);
     if (plan.isRemoved === true) removedTaskIds.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
+    if (plan.portTarget !== undefined) portTargets.push(plan.portTarget);
     if (!plan.isConverged) unconvergedTaskIds.add(taskId);
     addOperations(plan.operations);
     replanAtMs = Math.min(replanAtMs, plan.wakeAtMs ?? Infinity);
@@ -42,6 +44,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     runs,
     removedTaskIds,
     probes,
+    portTargets,
     unconvergedTaskIds,
     operations: [...operations.values()],
     ...(replanAtMs === Infinity ? {} : { replanAtMs }),

@@ -9,6 +9,7 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { containerRequest } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
+import { planPorts } from "./ports.ts";
 import { CONFIRMATION_CHECK_MS, confirmationWaitReason, holdWaitReason } from "./plan-confirmation.ts";
 import { planDrain } from "./plan-drain.ts";
 import { downloadReasonChange } from "./reasons.ts";
@@ -31,6 +32,7 @@ import {
   isUp,
   type Operation,
   type PlanInput,
+  type PortTarget,
   type ProbeTarget,
   type ObservedContainer,
   type TaskRun,
@@ -42,6 +44,7 @@ export type TaskPlan = {
   readonly run?: TaskRun;
   readonly operations: readonly Operation[];
   readonly probe?: ProbeTarget;
+  readonly portTarget?: PortTarget;
   readonly wakeAtMs?: number;
   /** True if the task matches its assignment, or has reported why it cannot. */
   readonly isConverged: boolean;
@@ -462,18 +465,19 @@ function planHealth(
       isConverged: false,
     };
   }
-  const basePlan = { operations: [], isConverged: true, ...probeOf(assignment, container) };
-  if (health.kind === "healthy")
-    return {
-      ...basePlan,
-      run: advanceRun(run, "running", input.nowMs, {
-        healthy: true,
-        reason: health.warning ?? resizeFailureReason(assignment, run),
-      }),
-    };
-  const pending =
-    health.reason === undefined ? run : advanceRun(run, "running", input.nowMs, { reason: health.reason });
-  return { ...basePlan, run: pending, ...(health.wakeAtMs === undefined ? {} : { wakeAtMs: health.wakeAtMs }) };
+  const { readiness, ...portPlan } = planPorts(input, assignment, run, container, health);
+  const planWith = (changes: Partial<TaskStatus>): TaskPlan => ({
+    operations: [],
+    isConverged: true,
+    ...probeOf(assignment, container),
+    ...portPlan,
+    run: advanceRun(portPlan.run, "running", input.nowMs, changes),
+  });
+  if (readiness.kind === "healthy")
+    return planWith({ healthy: true, reason: readiness.warning ?? resizeFailureReason(assignment, run) });
+  if (readiness.kind === "notListening") return planWith({ healthy: false, reason: readiness.reason });
+  const plan = planWith(readiness.reason === undefined ? {} : { reason: readiness.reason });
+  return readiness.wakeAtMs === undefined ? plan : { ...plan, wakeAtMs: readiness.wakeAtMs };
 }
 
 /**

@@ -44,7 +44,14 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
   };
   const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRY_TIMESTAMPS);
-  return { status, bootId, attemptAtMs: nowMs, quickExits: run.quickExits, retriedAtMs };
+  return {
+    status,
+    bootId,
+    attemptAtMs: nowMs,
+    quickExits: run.quickExits,
+    retriedAtMs,
+    ...(run.hasOpenedRequiredPorts && { hasOpenedRequiredPorts: true }),
+  };
 }
 
 /**
@@ -95,7 +102,7 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
     failureCause: end.cause ?? (end.state === "rejected" ? "container_start" : "exit"),
     ...(end.interrupted ? { interrupted: (run.status.interrupted ?? 0) + 1 } : {}),
   });
-  const { healthy: _healthy, ...status } = rest.status;
+  const { healthy: _healthy, ports: _ports, ...status } = rest.status;
   if ("isLastAttempt" in decision) {
     const reason = [end.reason, decision.reason].filter((part) => part !== "").join("; ");
     return { ...rest, status: { ...status, exhausted: true, reason } };

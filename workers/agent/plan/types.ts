@@ -5,12 +5,7 @@ import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type {
-  ReadinessPorts,
-  NodeAssignment,
-  TaskAssignment,
-  VolumeAssignment,
-} from "../../../src/core/model/assignments.ts";
+import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import type {
   ContainerRequest,
   DownloadProgress,
@@ -21,6 +16,7 @@ import type {
 import type { NetworkState } from "../../../src/ports/node-network.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
+import type { ListeningSocket } from "../host/listening.ts";
 
 /** The name of the Docker network that every task joins, and of its bridge interface. */
 export const BRIDGE = "davit0";
@@ -64,6 +60,8 @@ export type TaskRun = {
   readonly isLeaseExpired?: true;
   /** When the agent first saw the container paused. Absent while it is not paused. */
   readonly pausedAtMs?: number;
+  /** The task has listened on its `requiredPorts`. Later attempts need not. */
+  readonly hasOpenedRequiredPorts?: true;
 };
 
 /** The details of an exited container that the planner needs to report the reason. */
@@ -167,6 +165,7 @@ export type PlanInput = {
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
   /** The current health of each probed container, by container ID. */
   readonly healthResults: ReadonlyMap<string, HealthResult>;
+  readonly portScanOf: (target: Omit<PortTarget, "isAwaited">) => PortScan | undefined;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
    * less, the task must not run.
@@ -271,25 +270,36 @@ export type Outcome =
     }
   | { readonly ok: false; readonly errorKind: string; readonly reason: string };
 
-/**
- * Checks whether a container listens on its ports. It reads the kernel's socket table for the network namespace of
- * `pid`, and opens no connection.
- */
-export type ListenProbe = ReadinessPorts & { readonly kind: "listen"; readonly pid: number };
+/** A container whose TCP ports the agent watches, in the network namespace of `pid`. */
+export type PortTarget = {
+  readonly containerId: string;
+  readonly pid: number;
+  readonly ports: readonly number[];
+  /** The task still waits for its health check or its settle time. */
+  readonly isCheckPending: boolean;
+  /** The task waits only for its ports. */
+  readonly isAwaited: boolean;
+};
 
-/** A health check from the spec, or the listen probe that is used if there is none. */
-export type AgentHealthCheck = Omit<HealthSpec, "probe"> & { readonly probe: HealthSpec["probe"] | ListenProbe };
+export type PortScan = {
+  readonly sockets: readonly ListeningSocket[];
+  /** How long the target has been watched. */
+  readonly ageMs: number;
+  /** How long ago one of its ports last opened or closed. */
+  readonly unchangedMs: number;
+};
 
 /** A container that the agent itself must probe. */
 export type ProbeTarget = {
   readonly containerId: string;
   readonly taskId: TaskId;
   readonly address: string;
-  readonly health: AgentHealthCheck;
+  readonly health: HealthSpec;
 };
 
 export type AgentPlan = {
   readonly probes: readonly ProbeTarget[];
+  readonly portTargets: readonly PortTarget[];
   /** The run records that this plan changes. */
   readonly runs: readonly TaskRun[];
   /** The tasks that are completely removed, and whose run records can be deleted. */

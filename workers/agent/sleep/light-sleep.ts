@@ -120,8 +120,6 @@ export class LightSleep {
   guardProbes(runner: ProbeRunner): ProbeRunner {
     return {
       probe: async (target) => {
-        // A `listen` probe only reads the kernel's list of sockets, so it also works on a frozen task.
-        if (target.health.probe.kind === "listen") return await runner.probe(target);
         if (this.#sleepers.has(target.taskId)) return { ok: true, output: "", isSkipped: true };
         return await this.whileThawed(target.taskId, () => runner.probe(target));
       },

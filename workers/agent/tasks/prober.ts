@@ -2,10 +2,11 @@
 // also gets early probes at growing intervals, so a fast service becomes ready without waiting for its first regular
 // probe. Early probes can make a container healthy sooner, but not unhealthy sooner. Early failures of network probes
 // are ignored. Command probes count at most one failure per interval, as in Docker, so a slow-starting database still
-// gets its full time. A listen probe checks for listening ports, and is not repeated after the first verdict.
+// gets its full time.
 
+import type { HealthSpec } from "../../../src/core/model/service-spec.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { AgentHealthCheck, ProbeTarget, HealthResult } from "../plan/types.ts";
+import type { ProbeTarget, HealthResult } from "../plan/types.ts";
 
 /**
  * The schedule of early probes. The first runs after `firstMs`. Each further delay is a fraction of the
@@ -19,14 +20,10 @@ const EARLY_PROBE_SCHEDULE = {
 /** The maximum length of the probe output that is kept. */
 export const MAX_PROBE_OUTPUT_CHARS = 4 * 1024;
 
-/**
- * The result of one probe. `output` may be an error text. A failure is ignored until the container is `graceMs` old;
- * the default is the health check's start period.
- */
+/** The result of one probe. `output` may be an error text. */
 export type ProbeResult = {
   readonly ok: boolean;
   readonly output: string;
-  readonly graceMs?: number;
   /** The probe could not run because Docker does not respond, or the task is frozen. The result is ignored. */
   readonly isSkipped?: true;
 };
@@ -67,9 +64,9 @@ export class Prober {
 
   /** Starts probing these targets and stops probing all others. */
   sync(targets: readonly ProbeTarget[]): void {
-    const targetsById = new Map(targets.map((target) => [target.containerId, target]));
+    const targetIds = new Set(targets.map(({ containerId }) => containerId));
     for (const [id, state] of this.#probeStates) {
-      if (isSameProcess(state.target, targetsById.get(id))) continue;
+      if (targetIds.has(id)) continue;
       state.timer.cancel();
       this.#probeStates.delete(id);
       this.#verdicts.delete(id);
@@ -98,8 +95,7 @@ export class Prober {
     if (this.#probeStates.get(id) !== state) return;
     const wasHealthy = this.#verdicts.get(id)?.healthy;
     this.#recordResult(state, result);
-    const isListenProbeDone = state.target.health.probe.kind === "listen" && this.#verdicts.has(id);
-    if (!isListenProbeDone) state.timer = this.#clock.after(this.#nextDelayMs(state), () => void this.#runProbe(id));
+    state.timer = this.#clock.after(this.#nextDelayMs(state), () => void this.#runProbe(id));
     if (this.#verdicts.get(id)?.healthy !== wasHealthy) this.#onVerdict();
   }
 
@@ -112,7 +108,7 @@ export class Prober {
       this.#verdicts.set(containerId, { healthy: true, output: "" });
       return;
     }
-    if (!state.hasSucceeded && this.#isFailureIgnored(state, result)) return;
+    if (!state.hasSucceeded && this.#isFailureIgnored(state)) return;
     state.failures++;
     state.failedAtAgeMs = this.#ageMs(state);
     if (state.failures >= Math.max(1, health.retries))
@@ -123,10 +119,10 @@ export class Prober {
     return this.#clock.bootMs() - state.probingStartedAtMs;
   }
 
-  #isFailureIgnored(state: ProbeState, { graceMs = state.target.health.startPeriodMs }: ProbeResult): boolean {
+  #isFailureIgnored(state: ProbeState): boolean {
     const { health } = state.target;
     const ageMs = this.#ageMs(state);
-    if (ageMs < graceMs) return true;
+    if (ageMs < health.startPeriodMs) return true;
     return isNetworkProbe(health) ? this.#isInEarlyProbePhase(state) : ageMs - state.failedAtAgeMs < health.intervalMs;
   }
 
@@ -148,21 +144,11 @@ function earlyScheduleOf({ health }: ProbeTarget): (typeof EARLY_PROBE_SCHEDULE)
   return isNetworkProbe(health) ? EARLY_PROBE_SCHEDULE.network : EARLY_PROBE_SCHEDULE.command;
 }
 
-function isNetworkProbe({ probe }: AgentHealthCheck): boolean {
-  return "port" in probe || probe.kind === "listen";
-}
-
-/** A container that was restarted outside davit has a new process, so its listen probe must start over. */
-function isSameProcess(
-  { health: { probe: previousProbe } }: ProbeTarget,
-  currentTarget: ProbeTarget | undefined,
-): boolean {
-  if (currentTarget === undefined) return false;
-  const { probe } = currentTarget.health;
-  return previousProbe.kind !== "listen" || probe.kind !== "listen" || probe.pid === previousProbe.pid;
+function isNetworkProbe({ probe }: HealthSpec): boolean {
+  return "port" in probe;
 }
 
 /** Returns the interval between probes until the first success. */
-function startupIntervalMs(health: AgentHealthCheck): number {
+function startupIntervalMs(health: HealthSpec): number {
   return Math.min(health.startIntervalMs > 0 ? health.startIntervalMs : health.intervalMs, health.intervalMs);
 }

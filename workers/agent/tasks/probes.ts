@@ -1,15 +1,14 @@
-// Runs one health probe: an HTTP request, gRPC request or TCP connection to the task's address, a command in its
-// container, or a check of its listening sockets.
+// Runs one health probe: an HTTP request, gRPC request or TCP connection to the task's address, or a command in its
+// container.
 
 import type { IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { ProbeKind, ProbeOf } from "../../../src/core/model/service-spec.ts";
+import type { HealthSpec, ProbeKind, ProbeOf } from "../../../src/core/model/service-spec.ts";
 import { type Clock, MAX_TIMEOUT_MS } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
-import type { AgentHealthCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
-import { probeListening } from "./probe-listening.ts";
+import type { ProbeTarget } from "../plan/types.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
 import { describeCommand } from "../../../src/core/model/program-name.ts";
 
@@ -61,16 +60,10 @@ const RUNNERS = {
     describe: ({ command }) => describeCommand([command]),
     run: (context, { command }) => probeCommand(context, ["/bin/sh", "-c", command]),
   },
-  listen: {
-    describe: () => "listening sockets",
-    run: async (_, probe) => probeListening(probe),
-  },
-} satisfies { readonly [Kind in Exclude<ProbeKind, "image" | "none">]: Runner<ProbeOf<Kind>> } & {
-  readonly listen: Runner<ListenProbe>;
-};
+} satisfies { readonly [Kind in Exclude<ProbeKind, "image" | "none">]: Runner<ProbeOf<Kind>> };
 
-function runnerOf({ probe }: AgentHealthCheck): Runner<AgentHealthCheck["probe"]> | undefined {
-  return (RUNNERS as Readonly<Record<string, unknown>>)[probe.kind] as Runner<AgentHealthCheck["probe"]> | undefined;
+function runnerOf({ probe }: HealthSpec): Runner<HealthSpec["probe"]> | undefined {
+  return (RUNNERS as Readonly<Record<string, unknown>>)[probe.kind] as Runner<HealthSpec["probe"]> | undefined;
 }
 
 function describeProbe({ health }: ProbeTarget): string {

@@ -35,6 +35,7 @@ import {
 import type { EngineView } from "./engine-view.ts";
 import { execute, type ExecuteContext } from "./execute.ts";
 import { LogSaver, type LogStore } from "./log-saver.ts";
+import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
 import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
@@ -54,6 +55,7 @@ export type ReconcilerContext = {
   readonly assignments: AssignmentStore;
   readonly runs: RunStore;
   readonly prober: Prober;
+  readonly portWatcher: PortWatcher;
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
   /** Returns which tasks the node's network is configured for. */
@@ -156,12 +158,13 @@ export class Reconciler {
   }
 
   #reconcile(): void {
-    const { prober, view } = this.#context;
+    const { prober, portWatcher, view } = this.#context;
     const input = this.#buildPlanInput();
     this.#logSaver?.update(input.node, (id) => view.container(id) !== undefined);
     const plan = planAgent(input);
     this.#record(plan.runs, plan.removedTaskIds);
     prober.sync(plan.probes);
+    portWatcher.sync(plan.portTargets);
     const deferredOperations = this.#startWithinLimits(plan.operations);
     this.#wakeAt(plan.replanAtMs, input.nowMs);
     this.#context.onPlanned({ ...plan, operations: deferredOperations });
@@ -202,6 +205,7 @@ export class Reconciler {
       canCountConnections: this.#context.connections !== undefined,
       connections: this.#connectionCounts,
       healthResults: prober.verdicts,
+      portScanOf: (target) => this.#context.portWatcher.scanOf(target),
       busyResourceKeys: new Set(this.#operationsByResourceKey.keys()),
       stoppingContainerIds: new Set(
         [...this.#operationsByResourceKey.values()].flatMap((operation) =>

@@ -4,6 +4,7 @@
 
 import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
 import { progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
+import { closedPortReason } from "../../facts/served-ports.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import { renderGrants } from "../../model/grants.ts";
 import type { TaskId } from "../../model/ids.ts";
@@ -72,16 +73,46 @@ function failedTasks(view: ClusterView, { tasks }: ServiceSnapshot, rollout: Rol
  * Whether the task failed during this rollout. An older task counts only if the rollout updated its container in place
  * (`resize`), and it failed after that.
  */
-function hasFailedDuring(rollout: Rollout, { record, status, hasFailed }: EvaluatedTask): boolean {
-  if (record.createdAtMs >= rollout.startedAtMs) return hasFailed;
+function hasFailedDuring(rollout: Rollout, task: EvaluatedTask): boolean {
+  const { record, status, hasFailed } = task;
+  if (record.createdAtMs >= rollout.startedAtMs) return hasFailed || stoppedListeningReason(task) !== undefined;
   return (record.resize?.atMs ?? 0) >= rollout.startedAtMs && hasFailedSinceResize(record, status);
+}
+
+function stoppedListeningReason({ record, status, isHealthy }: EvaluatedTask): string | undefined {
+  return isHealthy ? closedPortReason(status, record.requiredPorts) : undefined;
+}
+
+/**
+ * Keeps a rollout from completing while no task listens on a required port, and fails it once the port is reported as
+ * closed. This covers a change of a route's port, which replaces no task. Returns true if it must not complete.
+ */
+export function handleUnservedPorts(
+  builder: PlanBuilder,
+  snapshot: ServiceSnapshot,
+  rollout: Rollout,
+  policy: UpdatePolicy,
+): boolean {
+  const { view } = builder;
+  const tasks = snapshot.tasks.filter(({ isCurrent, isHealthy }) => isCurrent && isHealthy);
+  const port = rollout.requiredPorts?.find((required) =>
+    tasks.every(({ status }) => status?.ports?.open.includes(required) === false),
+  );
+  const task = tasks[0];
+  if (port === undefined || task === undefined || policy.failureAction === "continue") return false;
+  const reason =
+    closedPortReason(task.status, [port]) ??
+    (isProgressDeadlineExceeded(view, rollout, policy) ? `its node did not report on port ${port}` : undefined);
+  if (reason !== undefined) failRollout(builder, snapshot, rollout, policy, `${view.taskName(task.record)}: ${reason}`);
+  return true;
 }
 
 function failureReason(view: ClusterView, task: EvaluatedTask | undefined): string {
   if (task?.status === undefined) return "too many of its tasks failed";
   const { record, status } = task;
   const exitCodeSuffix = status.exitCode === undefined ? "" : ` with exit code ${status.exitCode}`;
-  const reason = status.reason === "" ? `an attempt ended${exitCodeSuffix}` : status.reason;
+  const reason =
+    stoppedListeningReason(task) ?? (status.reason === "" ? `an attempt ended${exitCodeSuffix}` : status.reason);
   return `${view.taskName(record)} on ${view.nodeName(record.nodeId)}: ${reason}`;
 }
 

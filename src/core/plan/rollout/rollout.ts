@@ -9,7 +9,14 @@ import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../servic
 import { planBatch, makeRoomForNewTasks, type SlotProgress, slotProgress } from "./batch.ts";
 import { offlineNodesWithOldTasks, withOutdatedEdgeNodes } from "./by-site.ts";
 import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
-import { isProgressDeadlineExceeded, handleTaskFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
+import {
+  isProgressDeadlineExceeded,
+  handleTaskFailures,
+  handleUnservedPorts,
+  failOnProgressDeadline,
+  recordProgress,
+} from "./failures.ts";
+import { requiredPortsField } from "./required-ports.ts";
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
@@ -28,7 +35,8 @@ export function planRollout(
 ): void {
   const { rollout, service, version } = snapshot;
   if (rollout === undefined || !isCurrentRollout(snapshot)) {
-    builder.saveRollout(startRollout(snapshot, builder.view.nowMs), service.changeReason);
+    const { requiredPorts: _earlierPorts, ...started } = startRollout(snapshot, builder.view.nowMs);
+    builder.saveRollout({ ...started, ...requiredPortsField(builder.view, snapshot) }, service.changeReason);
     return;
   }
   if (applyPauseOrResume(builder, snapshot, rollout)) return;
@@ -137,6 +145,7 @@ function advanceRollout(
   const { done, failed, outdated, preparing, updating } = progress;
   const remainingSlots = [...updating, ...preparing, ...outdated];
   if (remainingSlots.length === 0) {
+    if (handleUnservedPorts(builder, snapshot, rollout, policy)) return;
     // A first deployment finishes only when all tasks are healthy, however long that takes.
     if (failed.length === 0 || rollout.fromVersion !== undefined)
       completeOrStartMonitoring(builder, snapshot, rollout, policy, progress);

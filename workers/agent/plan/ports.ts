@@ -1,0 +1,161 @@
+// Decides what the listening sockets of a container mean: whether its task is ready, and which ports are reported as
+// open or closed. A task is never stopped for a closed port, and once it is ready it stays so. Has no side effects.
+
+import { formatPorts, sortedPorts } from "../../../src/core/facts/served-ports.ts";
+import { formatRoundedDuration } from "../../../src/core/facts/rollouts.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { deepEqual } from "../../../src/core/model/canonical.ts";
+import type { PortReport } from "../../../src/core/model/records.ts";
+import { isLoopback, type ListeningSocket } from "../host/listening.ts";
+import { awaitedPorts, type Health } from "./health.ts";
+import type { ObservedContainer, PlanInput, PortScan, PortTarget, TaskRun } from "./types.ts";
+
+/**
+ * How long a task waits for ports that it may never use. Some programs use fewer ports than are published, and many
+ * images declare ports for several programs.
+ */
+const OPTIONAL_PORTS_WAIT_MS = 10_000;
+/** How long a task that cannot serve its clients waits, unless its start period is longer. */
+const NEEDED_PORTS_WAIT_MS = 60_000;
+/** A port is reported as closed after this time, which is enough for most programs to start or to reload. */
+export const CLOSED_AFTER_MS = 20_000;
+
+/** `notListening`: the task lacks a required port after its time limit. It gets no connections, but keeps running. */
+type Readiness = Exclude<Health, { kind: "unhealthy" }> | { readonly kind: "notListening"; readonly reason: string };
+
+type PortPlan = {
+  readonly readiness: Readiness;
+  readonly run: TaskRun;
+  readonly portTarget?: PortTarget;
+  readonly wakeAtMs?: number;
+};
+
+/** Combines `health`, which does not depend on ports, with the last scan of the container's ports. */
+export function planPorts(
+  { portScanOf, nowMs }: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+  health: Exclude<Health, { kind: "unhealthy" }>,
+): PortPlan {
+  const isReady = run.status.healthy === true;
+  const awaited = isReady && assignment.awaits?.called.length === 0 ? [] : awaitedPorts(assignment, container);
+  const ports = sortedPorts([...awaited, ...(assignment.watchedPorts ?? [])]);
+  const { id: containerId, pid } = container;
+  if (pid === undefined || ports.length === 0) return { readiness: health, run: withReport(run, undefined) };
+  const target = { containerId, pid, ports, isCheckPending: !isReady && health.kind === "pending" };
+  const scan = portScanOf(target);
+  const reported = scan === undefined ? run : withReport(run, reportOf(assignment, run, scan));
+  const readiness = health.kind === "pending" ? health : readinessOf(assignment, reported, awaited, scan);
+  const hasMetRequirement = readiness.kind === "healthy" && requiredPorts(assignment, run).length > 0;
+  const delayMs = scan === undefined ? Infinity : nextLimitInMs(assignment, ports, scan);
+  return {
+    readiness,
+    run: hasMetRequirement ? { ...reported, hasOpenedRequiredPorts: true } : reported,
+    portTarget: { ...target, isAwaited: !isReady && health.kind === "healthy" && readiness.kind === "pending" },
+    ...(delayMs === Infinity ? {} : { wakeAtMs: nowMs + delayMs }),
+  };
+}
+
+function requiredPorts(assignment: TaskAssignment, run: TaskRun): readonly number[] {
+  return run.hasOpenedRequiredPorts === true ? [] : (assignment.requiredPorts ?? []);
+}
+
+function readinessOf(
+  assignment: TaskAssignment,
+  run: TaskRun,
+  awaited: readonly number[],
+  scan: PortScan | undefined,
+): Readiness {
+  const { sockets = [], ageMs = 0, unchangedMs = 0 } = scan ?? {};
+  const { healthy, reason } = run.status;
+  const limitMs = neededPortsWaitMs(assignment);
+  const lacking = healthy === true ? [] : missingPorts(requiredPorts(assignment, run), sockets);
+  if (lacking.length > 0 && ageMs >= limitMs) {
+    const advice = `If it needs more than ${formatRoundedDuration(limitMs)} to start, raise healthcheck.start_period`;
+    return { kind: "notListening", reason: `${explainMissingPorts(lacking, sockets)}. ${advice}` };
+  }
+  // After a restart of the agent, a task keeps its status until there is a new result.
+  if (lacking.length > 0) return healthy === false ? { kind: "pending" } : waitingFor(lacking);
+  const missing = missingPorts(awaited, sockets);
+  if (missing.length === 0) return { kind: "healthy" };
+  const areOnlyDeclared = assignment.awaits?.called.length === 0;
+  const reachable = reachablePorts(sockets);
+  if (areOnlyDeclared || [...awaited, ...(assignment.watchedPorts ?? [])].some((port) => reachable.has(port))) {
+    if (healthy === true || ageMs >= OPTIONAL_PORTS_WAIT_MS) return { kind: "healthy" };
+    return waitingFor(awaited, areOnlyDeclared ? `, for up to ${OPTIONAL_PORTS_WAIT_MS / 1_000} s` : "");
+  }
+  if (healthy === true ? unchangedMs >= CLOSED_AFTER_MS : ageMs >= limitMs)
+    return { kind: "healthy", warning: explainMissingPorts(missing, sockets) };
+  return healthy === true ? { kind: "healthy", warning: reason } : waitingFor(awaited);
+}
+
+function waitingFor(ports: readonly number[], limit = ""): Readiness {
+  return { kind: "pending", reason: `waits until it listens on ${formatPorts(ports)}${limit}` };
+}
+
+function neededPortsWaitMs({ health }: TaskAssignment): number {
+  return Math.max(NEEDED_PORTS_WAIT_MS, health.startPeriodMs);
+}
+
+function startPeriodMs({ health, settleMs }: TaskAssignment): number {
+  return Math.max(health.startPeriodMs, settleMs);
+}
+
+/** Returns the time until the same sockets could lead to another decision. */
+function nextLimitInMs(assignment: TaskAssignment, ports: readonly number[], scan: PortScan): number {
+  if (missingPorts(ports, scan.sockets).length === 0) return Infinity;
+  const ageLimitsMs = [OPTIONAL_PORTS_WAIT_MS, neededPortsWaitMs(assignment), startPeriodMs(assignment)];
+  const delaysMs = [CLOSED_AFTER_MS - scan.unchangedMs, ...ageLimitsMs.map((limitMs) => limitMs - scan.ageMs)];
+  return Math.min(...delaysMs.filter((delayMs) => delayMs > 0));
+}
+
+/** A port without a listener keeps its last state until it has been so for long enough. */
+function reportOf(assignment: TaskAssignment, { status }: TaskRun, scan: PortScan): PortReport | undefined {
+  const { watchedPorts } = assignment;
+  if (watchedPorts === undefined) return undefined;
+  const isStarting = status.healthy === undefined && scan.ageMs < startPeriodMs(assignment);
+  const isCertain = !isStarting && scan.unchangedMs >= CLOSED_AFTER_MS;
+  const missing = missingPorts(watchedPorts, scan.sockets);
+  const open = watchedPorts.filter(
+    (port) => !missing.includes(port) || (!isCertain && status.ports?.open.includes(port) === true),
+  );
+  const closed = missing
+    .filter((port) => isCertain || status.ports?.closed.some((known) => known.port === port) === true)
+    .map((port) => ({ port, reason: explainMissingPorts([port], scan.sockets) }));
+  return status.ports === undefined && open.length + closed.length === 0 ? undefined : { open, closed };
+}
+
+function withReport(run: TaskRun, ports: PortReport | undefined): TaskRun {
+  const { ports: previous, ...status } = run.status;
+  if (deepEqual(previous, ports)) return run;
+  return { ...run, status: ports === undefined ? status : { ...status, ports } };
+}
+
+/** Returns the ports that clients can reach. They connect to the container's own IPv4 address. */
+export function reachablePorts(sockets: readonly ListeningSocket[]): ReadonlySet<number> {
+  const reachable = sockets.filter(
+    ({ address }) => address === "any" || (address.includes(".") && !isLoopback(address)),
+  );
+  return new Set(reachable.map(({ port }) => Number.parseInt(port, 10)));
+}
+
+function missingPorts(ports: readonly number[], sockets: readonly ListeningSocket[]): readonly number[] {
+  const reachable = reachablePorts(sockets);
+  return ports.filter((port) => !reachable.has(port));
+}
+
+function explainMissingPorts(ports: readonly number[], sockets: readonly ListeningSocket[]): string {
+  const unreachableSocket = sockets.find(({ port }) => ports.includes(Number.parseInt(port, 10)));
+  if (unreachableSocket === undefined) {
+    // One of the other ports is probably the right one.
+    const others = sortedPorts([...reachablePorts(sockets)]).slice(0, 3);
+    const advice =
+      others.length === 0 ? "" : `, only on ${formatPorts(others)}: correct the port, or the program's settings`;
+    return `nothing listens on ${formatPorts(ports)} in the container${advice}`;
+  }
+  const location = isLoopback(unreachableSocket.address)
+    ? "only on the container's loopback address"
+    : "only on an IPv6 address";
+  return `${formatPorts([Number.parseInt(unreachableSocket.port, 10)])} is open ${location}, which clients cannot reach: make the program listen on 0.0.0.0`;
+}

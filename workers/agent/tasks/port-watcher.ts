@@ -1,0 +1,112 @@
+// Keeps track of the ports that containers listen on. It reads the kernel's socket tables instead of connecting,
+// because a program might count or log a connection, and a connection would wake a task that sleeps.
+
+import { deepEqual } from "../../../src/core/model/canonical.ts";
+import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import type { ListeningSocket } from "../host/listening.ts";
+import { CLOSED_AFTER_MS, reachablePorts } from "../plan/ports.ts";
+import type { PortScan, PortTarget } from "../plan/types.ts";
+
+/** A task that waits for its ports is scanned after this time, and then after each further quarter of its wait. */
+const FIRST_SCAN_MS = 10;
+/** The longest interval while a port may open at any moment. */
+const SHORT_INTERVAL_MS = 1_000;
+/** With `CLOSED_AFTER_MS`, a port that closes is reported within 30 s. */
+const INTERVAL_MS = 5_000;
+
+/** Reads the TCP sockets in the network namespace of a process. */
+export interface SocketReader {
+  /** Takes milliseconds, because the kernel walks all connections of the host. */
+  listeners(pid: number, table: "tcp" | "tcp6"): readonly ListeningSocket[];
+  /** Cheap. Changes when the number of listeners changes or a connection is refused. Undefined if unknown. */
+  counters(pid: number): string | undefined;
+}
+
+type Watch = {
+  target: PortTarget;
+  timer: Timer;
+  readonly startedAtMs: number;
+  last?: { readonly sockets: readonly ListeningSocket[]; readonly counters: string | undefined };
+  changedAtMs: number;
+};
+
+export class PortWatcher {
+  readonly #reader: SocketReader;
+  readonly #clock: Clock;
+  readonly #onChange: () => void;
+  readonly #watches = new Map<string, Watch>();
+
+  constructor(reader: SocketReader, clock: Clock, onChange: () => void) {
+    this.#reader = reader;
+    this.#clock = clock;
+    this.#onChange = onChange;
+  }
+
+  /** Returns the last scan of this target, if there was one. */
+  scanOf(target: Omit<PortTarget, "isAwaited">): PortScan | undefined {
+    const watch = this.#watches.get(target.containerId);
+    if (watch?.last === undefined || !isSameWatch(watch.target, target)) return undefined;
+    const nowMs = this.#clock.bootMs();
+    return { sockets: watch.last.sockets, ageMs: nowMs - watch.startedAtMs, unchangedMs: nowMs - watch.changedAtMs };
+  }
+
+  /** Watches these targets and no others. */
+  sync(targets: readonly PortTarget[]): void {
+    const targetsById = new Map(targets.map((target) => [target.containerId, target]));
+    for (const [id, watch] of this.#watches) {
+      const target = targetsById.get(id);
+      if (target !== undefined && isSameWatch(watch.target, target)) watch.target = target;
+      else {
+        watch.timer.cancel();
+        this.#watches.delete(id);
+      }
+    }
+    for (const target of targets) if (!this.#watches.has(target.containerId)) this.#start(target);
+  }
+
+  #start(target: PortTarget): void {
+    const startedAtMs = this.#clock.bootMs();
+    const timer = this.#clock.after(FIRST_SCAN_MS, () => this.#scan(watch));
+    const watch: Watch = { target, timer, startedAtMs, changedAtMs: startedAtMs };
+    this.#watches.set(target.containerId, watch);
+  }
+
+  #scan(watch: Watch): void {
+    const { target, last } = watch;
+    const counters = this.#reader.counters(target.pid);
+    const isStillOpen = counters !== undefined && last?.counters === counters && areAllOpen(target, last.sockets);
+    const sockets = isStillOpen ? last.sockets : this.#readSockets(target);
+    const hasChanged = last === undefined || !deepEqual(openPorts(target, last.sockets), openPorts(target, sockets));
+    watch.last = { sockets, counters };
+    if (hasChanged) watch.changedAtMs = this.#clock.bootMs();
+    watch.timer = this.#clock.after(this.#nextDelayMs(watch, sockets), () => this.#scan(watch));
+    if (hasChanged) this.#onChange();
+  }
+
+  #readSockets(target: PortTarget): readonly ListeningSocket[] {
+    const sockets = this.#reader.listeners(target.pid, "tcp");
+    return areAllOpen(target, sockets) ? sockets : [...sockets, ...this.#reader.listeners(target.pid, "tcp6")];
+  }
+
+  #nextDelayMs({ target, startedAtMs, changedAtMs }: Watch, sockets: readonly ListeningSocket[]): number {
+    const nowMs = this.#clock.bootMs();
+    if (areAllOpen(target, sockets)) return INTERVAL_MS;
+    if (target.isAwaited)
+      return Math.min(SHORT_INTERVAL_MS, Math.max(FIRST_SCAN_MS, Math.round((nowMs - startedAtMs) / 4)));
+    return nowMs - changedAtMs < CLOSED_AFTER_MS ? SHORT_INTERVAL_MS : INTERVAL_MS;
+  }
+}
+
+/** A watch starts over for other ports, once the health check passes, and for a container that was restarted. */
+function isSameWatch(a: PortTarget, b: Omit<PortTarget, "isAwaited">): boolean {
+  return a.pid === b.pid && a.isCheckPending === b.isCheckPending && deepEqual(a.ports, b.ports);
+}
+
+function openPorts({ ports }: PortTarget, sockets: readonly ListeningSocket[]): readonly number[] {
+  const reachable = reachablePorts(sockets);
+  return ports.filter((port) => reachable.has(port));
+}
+
+function areAllOpen(target: PortTarget, sockets: readonly ListeningSocket[]): boolean {
+  return openPorts(target, sockets).length === target.ports.length;
+}
