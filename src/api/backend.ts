@@ -77,7 +77,12 @@ export type TaskExecOptions = {
   readonly env?: Readonly<Record<string, string>>;
 };
 
-export type NodeRemovalOptions = { readonly force: boolean; readonly volumes: boolean };
+export type NodeRemovalOptions = {
+  readonly force: boolean;
+  readonly volumes: boolean;
+  /** Rejects if the volumes may not be deleted. It runs after the drain, during which another node can fail. */
+  readonly checkData?: () => Promise<void>;
+};
 
 export interface Backend {
   /**

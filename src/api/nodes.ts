@@ -35,6 +35,8 @@ import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
 import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
+import { defaultAcceptedRisk, prepareDeletionCheck } from "./volumes/deletion-guard.ts";
+import { keptVolumesOn } from "./volumes/volume-views.ts";
 
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
@@ -177,17 +179,19 @@ function hostOperationHandlers(deps: ApiDependencies) {
         return { node: toNodeView(deps, findNode(deps, id)) };
       });
     },
-    "DELETE /v1/nodes/{ref}": ({ params, query, actor, ifMatch }) => {
+    "DELETE /v1/nodes/{ref}": async ({ params, query, actor, ifMatch, c }) => {
       const node = findNode(deps, params.ref);
       checkRecordVersion(node.name, node, ifMatch);
+      const { force = false, volumes = false, accept = defaultAcceptedRisk(c) } = query;
+      const checkData = async (): Promise<void> => {
+        if (!volumes) return;
+        const check = await prepareDeletionCheck(deps, actor, { kind: "node", node: node.name }, accept);
+        check(backend.world().state);
+      };
+      await checkData();
       return progressStream(deps, actor, async (onProgress, signal) => {
         const viewBeforeRemoval = toNodeView(deps, node);
-        await backend.removeNode(
-          node.id,
-          { force: query.force ?? false, volumes: query.volumes ?? false },
-          onProgress,
-          signal,
-        );
+        await backend.removeNode(node.id, { force, volumes, checkData }, onProgress, signal);
         await writeAuditEntry(
           deps,
           actor,
@@ -317,12 +321,6 @@ function reservedBy({ state }: World, tasks: readonly Task[]): NodeView["reserve
         NO_RESOURCES,
     );
   return reservations.reduce(addResources, NO_RESOURCES);
-}
-
-function keptVolumesOn({ state }: World, { id }: Node): NodeView["keptVolumes"] {
-  const [cluster] = state.cluster.values();
-  const volumes = cluster?.removedVolumesWithData?.filter(({ nodeIds }) => nodeIds.includes(id)) ?? [];
-  return volumes.length === 0 ? undefined : volumes.map(({ name }) => name);
 }
 
 function edgeFieldsOf(

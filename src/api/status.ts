@@ -24,7 +24,7 @@ import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import { serviceViews } from "./services.ts";
 import { taskView } from "./tasks.ts";
 import { volumeDeletionViews } from "./volumes/volume-views.ts";
-import { volumeViews } from "./volumes/volumes.ts";
+import { volumeViews } from "./volumes/volume-views.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {

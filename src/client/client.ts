@@ -54,6 +54,9 @@ const LAYER_COPY_TIMEOUT_MS = 110_000;
 /** Timeout for listing the primary coordinator and its standby. Their agents get 60 s to hash a large binary. */
 const MEMBERS_TIMEOUT_MS = 70_000;
 
+/** Timeout for requests that delete data. The coordinator first lets the nodes measure it, for up to 10 s. */
+const DELETION_TIMEOUT_MS = 30_000;
+
 const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/stacks/{name}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services", IMAGE_LOOKUP_TIMEOUT_MS],
@@ -64,6 +67,8 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],
   ["GET /v1/standby/members", MEMBERS_TIMEOUT_MS],
   ["GET /v1/image-checks", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["DELETE /v1/volumes/{ref}", DELETION_TIMEOUT_MS],
+  ["DELETE /v1/volumes/{ref}/old-copies", DELETION_TIMEOUT_MS],
   ["GET /v1/volumes/{ref}/snapshots", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/snapshots/search", SNAPSHOTS_TIMEOUT_MS],
   ["POST /v1/volumes/{ref}/restore", SNAPSHOTS_TIMEOUT_MS],
@@ -145,7 +150,7 @@ function hostMethods(transport: Transport) {
     },
     removeNode: async (ref, options, onProgress, signal) => {
       const path = pathOf("/v1/nodes/{ref}", { ref, ...options });
-      await runHostOperation(transport, { method: "DELETE", path, signal }, onProgress);
+      await runHostOperation(transport, { method: "DELETE", path, signal, timeoutMs: DELETION_TIMEOUT_MS }, onProgress);
     },
     addStandby: (body, onProgress) =>
       runHostOperation(transport, { method: "POST", path: "/v1/standby", body }, onProgress),

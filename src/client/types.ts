@@ -5,7 +5,7 @@ import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "..
 import type { StandbyRequest } from "../contract/standby.ts";
 import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogMessage, LogQuery } from "../contract/tasks.ts";
-import type { VolumeView } from "../contract/volumes.ts";
+import type { AcceptedRisk, VolumeView } from "../contract/volumes.ts";
 import type { ExecQuery, ExecStream, OneOffQuery } from "./exec.ts";
 import type { ServerEvent } from "./sse.ts";
 
@@ -45,7 +45,7 @@ export interface DavitClient extends CallRoute {
   ): Promise<NodeView>;
   removeNode(
     ref: string,
-    options: { readonly force?: boolean; readonly volumes?: boolean },
+    options: { readonly force?: boolean; readonly volumes?: boolean; readonly accept?: AcceptedRisk },
     onProgress: (progress: JoinProgress) => void,
     signal?: AbortSignal,
   ): Promise<void>;

@@ -19,3 +19,11 @@ export const optional = z.exactOptional;
 export const shortText = z.string().min(1).max(255);
 /** Changes to a string map. A null value removes its key. */
 export const patchMap = z.record(z.string().max(1_024), z.union([z.string().max(131_072), z.null()]));
+
+export const acceptedRiskSchema = z.enum(["covered", "own_writes", "maybe_last"]);
+
+/** Returns the schema of the query parameter `accept`, for requests that delete the data of volumes. */
+export function acceptParam(byDefault: z.infer<typeof acceptedRiskSchema>) {
+  const description = `the highest risk of /v1/volume-risks with which data is deleted; by default ${byDefault}`;
+  return z.exactOptional(acceptedRiskSchema.openapi({ description }));
+}

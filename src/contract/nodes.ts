@@ -4,7 +4,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { NODE_CONDITIONS, NODE_ROLES } from "./constants.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
-import { patchMap, shortText } from "./fields.ts";
+import { acceptParam, patchMap, shortText } from "./fields.ts";
 import { resourceAmountsSchema, labelsSchema } from "./service-spec.ts";
 import { taskSchema } from "./tasks.ts";
 import type { Infer } from "./infer.ts";
@@ -416,6 +416,7 @@ export const removeNode = endpoint("DELETE /v1/nodes/{ref}", {
   query: z.strictObject({
     force: booleanParam("remove the node even if it is unreachable"),
     volumes: booleanParam("delete its volumes and their data too"),
+    accept: acceptParam("own_writes"),
   }),
   sends: "events",
 });

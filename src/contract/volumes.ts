@@ -5,7 +5,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text } from "./response-fields.ts";
 import { volumeBackupSchema } from "./backups.ts";
 import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
-import { shortText } from "./fields.ts";
+import { acceptedRiskSchema, acceptParam, shortText } from "./fields.ts";
 import type { Infer } from "./infer.ts";
 
 const volumeSchema = z
@@ -94,7 +94,22 @@ const volumeSchema = z
       }),
     ),
     /** The volumes with this volume's replaced data, except on nodes that are down. The last to be replaced is first. */
-    replacedData: optional(z.array(z.object({ name: text, node: text, at: z.iso.datetime() }))),
+    replacedData: optional(
+      z.array(
+        z.object({
+          name: text,
+          node: text,
+          at: z.iso.datetime(),
+          /** The replaced data of other volumes that belongs with it, and the services that must stop before it is used. */
+          sameMoment: optional(z.object({ volumes: z.array(text), activeServices: z.array(text) })),
+        }),
+      ),
+    ),
+    /**
+     * The other volumes that go back to their data on a node if this volume's old copy there is used. In the response to
+     * a dry run, it is about the requested node. Absent if there are none.
+     */
+    switchesWith: optional(z.array(z.object({ node: text, volumes: z.array(text) }))),
     /** The second copy of the data, on another node, if `x-davit.copies` asks for one. */
     copy: optional(
       z.object({
@@ -186,6 +201,32 @@ const volumeSizeSchema = z
 /** The size of a volume's data on one node. */
 export type VolumeSizeView = Infer<typeof volumeSizeSchema>;
 
+/** The highest risk with which a request may delete data. */
+export type AcceptedRisk = Infer<typeof acceptedRiskSchema>;
+
+const copyRiskSchema = z
+  .object({
+    volume: text,
+    /** Empty for replaced data whose node is unknown. */
+    node: text,
+    /**
+     * `kept` is the data of a removed volume. `possible` is what the target of a transfer may have, or any node while
+     * the volume is on hold.
+     */
+    kind: z.enum(["current", "second", "old", "replaced", "kept", "possible"]),
+    /**
+     * In rising order: the current data continues the copy; the copy may have writes that exist nowhere else; the
+     * current data may have lost its contents; the current data is gone, in doubt or out of reach.
+     */
+    risk: z.enum([...acceptedRiskSchema.options, "current_unavailable"]),
+    reason: text,
+    hint: optional(text),
+    bytes: optional(z.int()),
+  })
+  .openapi("CopyRisk");
+/** What would be lost with a volume's data on one node. */
+export type CopyRiskView = Infer<typeof copyRiskSchema>;
+
 const volumeDeletionSchema = z
   .object({
     volume: text,
@@ -232,13 +273,16 @@ export const removeVolume = endpoint("DELETE /v1/volumes/{ref}", {
   summary: "Removes an unused volume. Its data stays on the nodes unless `data` is set",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ data: booleanParam("delete its data on all nodes") }),
+  query: z.strictObject({ data: booleanParam("delete its data on all nodes"), accept: acceptParam("maybe_last") }),
 });
 
 export const removeOldCopies = endpoint("DELETE /v1/volumes/{ref}/old-copies", {
   summary: "Deletes the stale data of a volume that `volume move` or `volume forget` has left on nodes",
   access: "deploy",
-  query: z.strictObject({ node: z.exactOptional(shortText.openapi({ description: "only on this node: name or ID" })) }),
+  query: z.strictObject({
+    node: z.exactOptional(shortText.openapi({ description: "only on this node: name or ID" })),
+    accept: acceptParam("own_writes"),
+  }),
   ifMatch: true,
 });
 
@@ -249,6 +293,12 @@ export const listVolumeSizes = endpoint("GET /v1/volume-sizes", {
     volume: z.exactOptional(shortText.openapi({ description: "only this volume: name or ID" })),
   }),
   answer: z.array(volumeSizeSchema),
+});
+
+export const listVolumeRisks = endpoint("GET /v1/volume-risks", {
+  summary: "A dry run of deletions: what would be lost with each copy of each volume. It queries the nodes",
+  access: "read",
+  answer: z.array(copyRiskSchema),
 });
 
 export const forgetVolume = endpoint("POST /v1/volumes/{ref}/forget", {
@@ -265,7 +315,17 @@ export const useVolume = endpoint("POST /v1/volumes/{ref}/use", {
     "Switches back to older data: either the volume's old copy on a node, or data that was saved in this volume when an import or a restore replaced it. The data that was in use is kept",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ node: optional(shortText) }).openapi("UseVolumeRequest"),
+  query: z.strictObject({
+    dryRun: booleanParam("change nothing; `switchesWith` names the other volumes that would go back"),
+  }),
+  body: z
+    .strictObject({
+      node: optional(shortText),
+      otherVolumes: optional(
+        z.array(shortText).max(1_000).openapi({ description: "if set, only these other volumes may go back too" }),
+      ),
+    })
+    .openapi("UseVolumeRequest"),
   answer: volumeSchema,
 });
 

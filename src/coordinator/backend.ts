@@ -361,7 +361,7 @@ async function drainAndRemoveNode(
   input: BackendInput,
   context: () => CommandContext,
   id: NodeId,
-  options: { readonly force: boolean; readonly volumes: boolean },
+  options: NodeRemovalOptions,
   report: (progress: JoinProgress) => void,
 ): Promise<void> {
   const { queue } = input;
@@ -374,7 +374,10 @@ async function drainAndRemoveNode(
   let removal: NodeRemoval = { isHostCleaned: false, deletedVolumeNames: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {
-    if (!options.force) await waitForDrain(input, node, report);
+    if (!options.force) {
+      await waitForDrain(input, node, report);
+      await options.checkData?.();
+    }
     // The device may be stolen, so its key is dropped without waiting for it.
     if (options.force && isEdgeNode(node)) reportUncleanedHost(queue.state, node, EDGE_CLEANUP_ADVICE, report);
     else removal = await cleanHost(input, node, options.volumes, report);

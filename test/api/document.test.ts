@@ -154,6 +154,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/volumes"],
     ["GET", "/v1/volumes/shop_data"],
     ["GET", "/v1/volume-sizes?volume=shop_data"],
+    ["GET", "/v1/volume-risks"],
     ["DELETE", "/v1/volumes/shop_data/old-copies"],
     ["POST", "/v1/volumes/shop_data/use", { node: "n1" }],
     ["GET", "/v1/volumes/shop_data/snapshots"],

@@ -38,3 +38,13 @@ export async function serveShopWithReplacedData(): Promise<Serving> {
   state.volumePin.set(id, { id, nodeIds: [N2] });
   return serving;
 }
+
+export async function mountLogsToo(client: Serving["client"]): Promise<void> {
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  const { container } = store.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
+  await deploy(
+    client,
+    stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
+  );
+}

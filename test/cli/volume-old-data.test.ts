@@ -1,6 +1,7 @@
 // Tests which old data `volume prune` keeps, and how waiting deletions are listed.
 
-import { selectForPrune } from "../../src/cli/volume/prune-selection.ts";
+import { copyRisks } from "../../src/core/volumes/data-risk.ts";
+import { selectForPrune } from "../../src/core/volumes/prune-selection.ts";
 import { expect, test, vi } from "vitest";
 import { completeTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
@@ -124,8 +125,9 @@ test("`volume prune` keeps the old copies of all volumes of a service if one of 
   ]);
   const logs = { ...data, name: "shop_logs", isMissing: true as const };
   const other = { ...data, name: "blog_data", services: ["blog_db"] };
+  const volumes = [data, logs, other];
   const selection = selectForPrune(
-    { volumes: [data, logs, other], sizes: [], nodes, nowMs: 0 },
+    { volumes, risks: copyRisks({ volumes, sizes: [], nodes, ageMsOf: () => 0 }) },
     { all: false, force: true, names: [] },
   );
   expect(selection.withStaleData).toEqual([other]);

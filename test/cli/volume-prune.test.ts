@@ -113,7 +113,7 @@ test("no command deletes an old copy if the node with the current data has faile
 test("the API refuses to delete old copies if the volume's node no longer has the current data", async () => {
   const { backend, client, id } = await serveMovedVolume();
   backend.goneVolumes = ["shop_data"];
-  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: id })).rejects.toThrow("n2 no longer has");
+  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: id })).rejects.toThrow("is gone from n2");
 });
 
 test("`volume prune` needs --force if a size is unknown, or if the current data is only an empty folder", async () => {

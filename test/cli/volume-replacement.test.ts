@@ -7,20 +7,8 @@ import { nextLineage } from "../../src/core/model/data-history.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
 import { volumeProblems } from "../../src/core/problems/volumes.ts";
-import { deploy, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
-import { N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";
-
-async function mountLogsToo(client: Serving["client"]): Promise<void> {
-  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
-  const { container } = store.template;
-  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "shop_logs", target: "/logs" }]);
-  await deploy(
-    client,
-    stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
-  );
-}
+import { mountLogsToo, N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";
 
 test("a volume import that may delete the previous data is refused on a node that has only an outdated copy of the volume", async () => {
   const { backend, client, id } = await serveShop();

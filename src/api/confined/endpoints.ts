@@ -152,6 +152,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "GET /v1/usage/history": ALLOWED,
   "GET /v1/version": ALLOWED,
   "GET /v1/volume-deletions": ALLOWED,
+  "GET /v1/volume-risks": ALLOWED,
   "GET /v1/volume-sizes": ALLOWED,
   "GET /v1/volumes": ALLOWED,
   "GET /v1/volumes/{ref}": ALLOWED,

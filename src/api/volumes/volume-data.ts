@@ -32,6 +32,8 @@ import type { ApiDependencies } from "../dependencies.ts";
 import type { OpenStream } from "../open-streams.ts";
 import { volumeView } from "./volume-views.ts";
 import { recordEmptiedVolume } from "../../core/commands/volumes/backup-results.ts";
+import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;
 
@@ -62,7 +64,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
-      const command = await prepareMoveCommand(backend, name, body, (unsuitableNodes) => {
+      const command = await prepareMoveCommand({ deps, actor }, name, body, (unsuitableNodes) => {
         const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: createWorldBuilder(backend) });
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
       });
@@ -77,7 +79,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
  * chosen node lacks disk space, another node is tried. `unsuitableNodes` maps each rejected node to the reason.
  */
 async function prepareMoveCommand(
-  backend: Backend,
+  { deps, actor }: { readonly deps: ApiDependencies; readonly actor: Actor },
   volume: string,
   { node, deletePrevious = false }: { readonly node?: string; readonly deletePrevious?: boolean },
   createMoveCommand: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
@@ -86,6 +88,7 @@ async function prepareMoveCommand(
     throw new DavitError("invalid_input", "--delete-previous needs the name of the node that has the old copy", {
       hint: "name it: davit volume move VOLUME NODE --delete-previous",
     });
+  const { backend } = deps;
   const fullNodes = new Map<NodeId, string>();
   for (;;) {
     const command = createMoveCommand(fullNodes);
@@ -97,8 +100,10 @@ async function prepareMoveCommand(
     } catch (error) {
       const oldCopies = oldCopiesOnTarget(backend.world().state, transfer);
       if (oldCopies.length > 0 && error instanceof DavitError && error.kind === "no_space_for_both") {
-        if (deletePrevious) return withOldCopyDeleted(command, error);
-        throw oldCopyError(error, oldCopies, volume);
+        if (!deletePrevious) throw oldCopyError(error, oldCopies, volume);
+        const deletion = { kind: "old_copies", volume, node: nodeName(backend.world().state, transfer.to) } as const;
+        const check = await prepareDeletionCheck(deps, actor, deletion, "maybe_last");
+        return withCheck(withOldCopyDeleted(command, error), check);
       }
       if (node !== undefined || !isNoSpaceError(error)) throw error;
       fullNodes.set(transfer.to, NO_SPACE_REASON);

@@ -21,7 +21,7 @@ import { lostReplicaVolumes } from "../../core/volume-history/reconcile-inventor
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { volumeView } from "./volume-views.ts";
+import { switchesWithField, volumeView } from "./volume-views.ts";
 
 export function recoveryHandlers(deps: ApiDependencies) {
   const { backend } = deps;
@@ -47,29 +47,7 @@ export function recoveryHandlers(deps: ApiDependencies) {
       if (node === undefined) await replaceStaleDataWithEmpty(deps, actor, result);
       return volumeView(backend.world().state, result);
     },
-    "POST /v1/volumes/{ref}/use": async ({ params, body: { node }, actor, ifMatch }) => {
-      const { id, name, stack, originalName } = find(params.ref);
-      requireStackAccess(deps, actor, "volume.use", stack);
-      if (originalName !== undefined) requireStackAccess(deps, actor, "volume.use", find(originalName).stack);
-      if (node !== undefined) await keepDataOnDownNode(deps, { actor, ifMatch }, find(id), node);
-      const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
-      const nodeId = nodeWithStaleData(backend.world(), { ref: id, node }).id;
-      const missing = await backend.missingVolumes(nodeId, names);
-      const use = useVolumeData({
-        ref: id,
-        node,
-        worldOf,
-        volumeNamesOnNode: new Set(names).difference(new Set(missing)),
-      });
-      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
-      if (hasVolumeOperations(backend.world().state, nodeId)) {
-        // The command's own refusals come first, because they name the service instead of its container.
-        backend.dryRun(command);
-        await backend.checkOldData(nodeId, originalName ?? name, originalName && name);
-      }
-      const { result } = await mutate(deps, actor, "volume.use", command);
-      return volumeView(backend.world().state, result);
-    },
+    "POST /v1/volumes/{ref}/use": useHandler(deps, find),
     "POST /v1/volumes/{ref}/promote": async ({ params, actor, ifMatch }) => {
       const volume = find(params.ref);
       const { id, name, stack } = volume;
@@ -81,6 +59,42 @@ export function recoveryHandlers(deps: ApiDependencies) {
       return volumeView(backend.world().state, result);
     },
   } satisfies Partial<Handlers<typeof contract>>;
+}
+
+function useHandler(
+  deps: ApiDependencies,
+  find: (ref: string) => Volume,
+): Handlers<typeof contract>["POST /v1/volumes/{ref}/use"] {
+  const { backend } = deps;
+  return async ({ params, query: { dryRun = false }, body: { node, otherVolumes }, actor, ifMatch }) => {
+    const { id, name, stack, originalName } = find(params.ref);
+    requireStackAccess(deps, actor, "volume.use", stack);
+    if (originalName !== undefined) requireStackAccess(deps, actor, "volume.use", find(originalName).stack);
+    if (node !== undefined && !dryRun) await keepDataOnDownNode(deps, { actor, ifMatch }, find(id), node);
+    const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
+    const nodeId = nodeWithStaleData(backend.world(), { ref: id, node }).id;
+    const missing = await backend.missingVolumes(nodeId, names);
+    const use = useVolumeData({
+      ref: id,
+      node,
+      otherVolumes,
+      worldOf: (state) => ({ ...backend.world(), state }),
+      volumeNamesOnNode: new Set(names).difference(new Set(missing)),
+    });
+    const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
+    if (hasVolumeOperations(backend.world().state, nodeId)) {
+      // The command's own refusals come first, because they name the service instead of its container.
+      backend.dryRun(command);
+      await backend.checkOldData(nodeId, originalName ?? name, originalName && name);
+    }
+    if (dryRun) {
+      const { state } = backend.world();
+      const { switchesWith: _onAllNodes, ...view } = volumeView(state, find(backend.dryRun(command).id));
+      return { ...view, ...switchesWithField(state, find(id), [nodeId]) };
+    }
+    const { result } = await mutate(deps, actor, "volume.use", command);
+    return volumeView(backend.world().state, result);
+  };
 }
 
 /**

@@ -14,8 +14,9 @@ import {
   nodeName,
   pinOfCurrentData,
 } from "../../core/commands/volumes/volume-deletions.ts";
+import { otherVolumesToSwitch, sameMomentOf } from "../../core/commands/volumes/volume-groups.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
-import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
+import { nonTemplateVolumes, perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
 import {
   hasEarlierData,
@@ -28,7 +29,7 @@ import { jobsDelayingTransfer, transferOf, upgradeWaitReason } from "../../core/
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
-import type { Volume } from "../../core/model/records.ts";
+import type { Node, Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
@@ -39,6 +40,26 @@ import { volumeBackupView } from "./volume-backups.ts";
 import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
+
+const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
+
+/**
+ * Returns the volumes, sorted by name. Leaves out a volume that is only a template, from which each replica of a
+ * service has received its own volume.
+ */
+export function volumeViews(state: State): readonly VolumeView[] {
+  const tasks = runningTasksByVolume(state);
+  return nonTemplateVolumes(state)
+    .map((volume) => volumeView(state, volume, tasks))
+    .sort(byName);
+}
+
+/** Names the removed volumes whose data was left on the node. */
+export function keptVolumesOn({ state }: World, { id }: Node): readonly string[] | undefined {
+  const [cluster] = state.cluster.values();
+  const volumes = cluster?.removedVolumesWithData?.filter(({ nodeIds }) => nodeIds.includes(id)) ?? [];
+  return volumes.length === 0 ? undefined : volumes.map(({ name }) => name);
+}
 
 /**
  * Builds the view of a volume. A service can have a separate volume for each of its replicas. `replicas` lists the
@@ -91,6 +112,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...(mayHaveUnknownServices(state, volume) && { mayHaveUnknownServices: true as const }),
     ...dataStateFields(state, volume),
     ...optionalField("replacedData", replacedDataView(state, volume)),
+    ...switchesWithField(state, volume, originalName === undefined ? staleNodeIds : []),
     ...(oldCopyWrites.length > 0 && { oldCopyWrites }),
     ...optionalField("skippedBackup", skippedBackupView(state, volume)),
     ...optionalField("outsidePaths", state.volumePin.get(id)?.outsidePaths),
@@ -101,6 +123,17 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...(formerServices.length > 0 && { formerServices: formerServices.map((service) => service.name).sort() }),
     index,
   };
+}
+
+export function switchesWithField(
+  state: State,
+  volume: Volume,
+  nodeIds: readonly NodeId[],
+): Pick<VolumeView, "switchesWith"> {
+  const switchesWith = nodeIds
+    .map((id) => ({ node: nodeName(state, id), volumes: otherVolumesToSwitch(state, volume, id) }))
+    .filter(({ volumes }) => volumes.length > 0);
+  return switchesWith.length === 0 ? {} : { switchesWith };
 }
 
 function skippedBackupView(state: State, { id }: Volume): VolumeView["skippedBackup"] {
@@ -155,10 +188,12 @@ function replacedDataView(state: State, volume: Volume): VolumeView["replacedDat
   const entries = [...state.volume.values()]
     .filter(({ originalName, stack }) => originalName === volume.name && (stack ?? volume.stack) === volume.stack)
     .sort((a, b) => b.createdAtMs - a.createdAtMs || a.name.localeCompare(b.name))
-    .flatMap(({ id, name, createdAtMs }) => {
+    .flatMap((replaced) => {
+      const { id, name, createdAtMs } = replaced;
       const [nodeId] = state.volumePin.get(id)?.nodeIds ?? [];
       if (nodeId === undefined || isNodeAway(state, nodeId)) return [];
-      return [{ name, node: nodeName(state, nodeId), at: toIsoTime(createdAtMs) }];
+      const sameMoment = optionalField("sameMoment", sameMomentOf(state, replaced));
+      return [{ name, node: nodeName(state, nodeId), at: toIsoTime(createdAtMs), ...sameMoment }];
     });
   return entries.length === 0 ? undefined : entries;
 }
@@ -198,7 +233,7 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
 }
 
 /** A node measures for up to 8 s, and the command line waits 10 s for the coordinator. */
-const SIZES_TIMEOUT_MS = 9_500;
+export const SIZES_TIMEOUT_MS = 9_500;
 
 /**
  * Returns the sizes of volumes, querying all nodes in parallel. Data on removed nodes is omitted.

@@ -4,12 +4,14 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
+import type { CopyRiskView } from "../../contract/volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { checkDeletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
+import { riskToAccept } from "../../core/volumes/data-risk.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
 import { completeNodeNames, singleRefArgument } from "../refs.ts";
-import { readPruneInput } from "../volume/prune-input.ts";
-import { nodesWithOwnWrites, type PruneInput, unavailableDataReason } from "../volume/prune-selection.ts";
+import { readRisks } from "../volume/read-risks.ts";
 import { findBoundVolumes, formatBoundVolumes, namesOf, printAffectedData } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
@@ -45,12 +47,15 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
-  const data = options.volumes ? await readPruneInput(this) : undefined;
-  if (data !== undefined) throwIfNodeHasLastCopy(data, node);
-  if (data !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(data, node);
+  const report = options.volumes ? await readRisks(this) : undefined;
+  const deletion = { kind: "node", node: name } as const;
+  const copies = report && risksOfDeletion(deletion, report);
+  const accepted = yes ? "maybe_last" : riskToAccept(copies ?? []);
+  if (report !== undefined) checkDeletion(deletion, accepted, report);
+  if (copies !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(copies, node);
   await printAffectedData(this, node);
   if (!options.volumes) await printUnusedData(this, node);
-  await printConsequences(this, node, data);
+  await printConsequences(this, node, copies);
   if (!yes && this.canPrompt && !(await askYesNo(this, `Remove ${name} (${node.address}) from the cluster?`)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
@@ -59,7 +64,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
     // Print progress, because the connection to a host that is off takes a while to time out.
     await client.removeNode(
       id,
-      options,
+      { ...options, ...report?.accepting(accepted) },
       (progress) => printInfo(this, `${name}: ${progress.message}${progress.state === "started" ? " …" : ""}`),
       abort.signal,
     );
@@ -93,41 +98,9 @@ async function printUnusedData(context: CliContext, { name }: NodeView): Promise
     );
 }
 
-/**
- * Throws `conflict` if the node has a copy of a volume whose current data is not available. The copy may be the synced
- * second copy (`copy`), outdated data (`oldOn`), replaced data, or what a transfer has brought.
- */
-function throwIfNodeHasLastCopy(input: PruneInput, { name }: NodeView): void {
-  for (const volume of input.volumes) {
-    const hasCopy =
-      volume.oldOn?.includes(name) === true ||
-      (volume.copy?.node === name && volume.copy.at !== undefined) ||
-      input.volumes.some(({ nodes, replaced }) => replaced?.volume === volume.name && nodes.includes(name));
-    // While a volume is on hold, any node may have its newest data.
-    const mayHaveCopy = volume.hold !== undefined || volume.transfer?.to === name;
-    const reason = hasCopy || mayHaveCopy ? unavailableDataReason(input, volume) : undefined;
-    if (reason !== undefined)
-      throw new DavitError(
-        "conflict",
-        `cannot delete the volumes of ${name}: it ${hasCopy ? "has" : "may have"} a copy of ${volume.name}: ${reason}`,
-        {
-          hint: "to remove the node and leave the data on its host, leave out --volumes",
-        },
-      );
-  }
-}
-
-/**
- * Throws `conflict` if the node may have writes that exist nowhere else. Deleting them needs the user's confirmation.
- * That includes all current data, because a second copy or a backup lacks the newest writes.
- */
-function throwIfDataExistsOnlyOnNode(input: PruneInput, { name, keptVolumes = [] }: NodeView): void {
-  const volumes = input.volumes.filter((volume) => {
-    const { nodes, external, isMissing } = volume;
-    const hasCurrentData = nodes.includes(name) && isMissing !== true;
-    return !external && (hasCurrentData || nodesWithOwnWrites(input, volume).includes(name));
-  });
-  const names = [...volumes.map((volume) => volume.name), ...keptVolumes];
+/** Throws `conflict` if the deletion has a risk, which only the user can accept. */
+function throwIfDataExistsOnlyOnNode(copies: readonly CopyRiskView[], { name }: NodeView): void {
+  const names = [...new Set(copies.flatMap(({ volume, risk }) => (risk === "covered" ? [] : volume)))];
   if (names.length > 0)
     throw new DavitError(
       "conflict",
@@ -136,13 +109,17 @@ function throwIfDataExistsOnlyOnNode(input: PruneInput, { name, keptVolumes = []
     );
 }
 
-/** Explains what happens to the node's data. `input` is given if the volumes are deleted. */
-async function printConsequences(context: CliContext, node: NodeView, input: PruneInput | undefined): Promise<void> {
+/** Explains what happens to the node's data. `copies` is given if the volumes are deleted. */
+async function printConsequences(
+  context: CliContext,
+  node: NodeView,
+  copies: readonly CopyRiskView[] | undefined,
+): Promise<void> {
   const boundVolumes = await findBoundVolumes(context, node);
   if (boundVolumes.length > 0) {
     printInfo(
       context,
-      input !== undefined
+      copies !== undefined
         ? `the data of these services is deleted: ${formatBoundVolumes(boundVolumes)}`
         : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(boundVolumes)}`,
     );
@@ -153,19 +130,15 @@ async function printConsequences(context: CliContext, node: NodeView, input: Pru
         : "  davit status names the second copies and backups from which they can start instead",
     );
   }
-  if (input !== undefined) {
-    for (const name of node.keptVolumes ?? [])
-      printInfo(context, `the kept data of removed volume ${name} is deleted, if this cluster has created it`);
-    const listedIds = new Set(boundVolumes.map((bound) => bound.volume.id));
-    for (const volume of input.volumes) {
-      const { id, name, nodes, oldOn, external } = volume;
-      if (external || listedIds.has(id)) continue;
-      if (nodes.includes(node.name)) printInfo(context, `the data of volume ${name} on ${node.name} is deleted`);
-      else if (oldOn?.includes(node.name)) {
-        const hasOwnWrites = nodesWithOwnWrites(input, volume).includes(node.name);
-        const warning = hasOwnWrites ? ", and it may have writes that exist nowhere else" : "";
-        printInfo(context, `the old copy of ${name} on ${node.name} is deleted${warning}`);
-      }
-    }
+  for (const copy of copies ?? []) {
+    const isListed = copy.kind === "current" && boundVolumes.some(({ volume }) => volume.name === copy.volume);
+    if (!isListed) printInfo(context, describeDeletedCopy(copy));
   }
+}
+
+function describeDeletedCopy({ volume, node, kind, risk, reason }: CopyRiskView): string {
+  if (kind === "kept") return `the kept data of removed volume ${volume} is deleted, if this cluster has created it`;
+  const data = kind === "old" || kind === "second" ? `the ${kind} copy of` : "the data of volume";
+  const writes = kind === "old" && risk !== "covered" ? ", and it may have writes that exist nowhere else" : "";
+  return `${data} ${volume} on ${node} is deleted${writes}${risk === "maybe_last" ? `\n  warning: ${reason}` : ""}`;
 }

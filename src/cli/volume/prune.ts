@@ -1,22 +1,21 @@
-// Defines `davit volume prune`, which lists old data, asks, and deletes it. prune-selection.ts decides what may be
-// deleted.
+// Defines `davit volume prune`, which lists old data, asks, and deletes it. The coordinator says what the risks are, and
+// refuses those that the user has not accepted.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { variadicRefArgument, completeVolumeNames } from "../refs.ts";
 import { formatAge } from "../render/units.ts";
+import { type Deletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
+import { isNodeReady, worstRiskAbove } from "../../core/volumes/data-risk.ts";
 import {
-  isNodeReady,
   isSameSelection,
-  nodesWithOwnWrites,
-  type PruneInput,
   type PruneSelection,
+  riskAcceptedByPrune,
   selectForPrune,
-  sizeWarning,
-} from "./prune-selection.ts";
+} from "../../core/volumes/prune-selection.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
-import { readPruneInput, resolveNames } from "./prune-input.ts";
+import { readRisks, type RiskReport } from "./read-risks.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
 import { waitForDeletions } from "./pending-deletions.ts";
@@ -70,31 +69,40 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
       });
     const client = await this.client();
     const options = { all, force, node, names: await resolveNames(this, refs) };
-    const pruneInput = await readPruneInput(this);
-    if (node !== undefined && !pruneInput.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
+    const report = await readRisks(this);
+    if (node !== undefined && !report.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
       throw new DavitError("not_found", `no volume has an old copy on '${node}'`, {
         hint: "davit volume ls shows the old copies and the names of their nodes",
       });
-    const selection = selectForPrune(pruneInput, options);
+    const selection = selectForPrune(report, options);
     const { unused, withStaleData, notes } = selection;
     for (const note of notes) printInfo(this, note);
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
-    printPruneList(this, pruneInput, { unused, withStaleData });
+    printPruneList(this, report, { unused, withStaleData });
     if (
       !yes &&
       !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
     )
       return printInfo(this, "nothing was changed");
     // While the question was open, a node may have failed, or a promotion may have left another outdated copy.
-    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), options)))
+    if (!yes && !isSameSelection(selection, selectForPrune(await readRisks(this), options)))
       throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
         hint: "run the command again",
       });
     const earlier = detach ? [] : await cancelledDeletions(this);
     for (const { id, oldOn = [], keepsOtherCopies } of withStaleData)
       for (const query of keepsOtherCopies === true ? oldOn.map((name) => ({ node: name })) : [{}])
-        await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id, ...query });
-    for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
+        await client("DELETE /v1/volumes/{ref}/old-copies", {
+          ref: id,
+          ...query,
+          ...report.accepting(riskAcceptedByPrune(options)),
+        });
+    for (const { id } of unused)
+      await client("DELETE /v1/volumes/{ref}", {
+        ref: id,
+        data: true,
+        ...report.accepting(force ? "maybe_last" : "own_writes"),
+      });
     const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
     if (detach) return;
     await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
@@ -102,24 +110,39 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
   },
 });
 
-const OWN_WRITES_WARNING = "\n  warning: it may have writes that exist nowhere else";
+/** Returns the names of these volumes and their replicas' volumes. A removed volume counts while its replaced data exists. */
+async function resolveNames(context: CliContext, refs: readonly string[]): Promise<readonly string[]> {
+  if (refs.length === 0) return [];
+  const client = await context.client();
+  const volumes = await client("GET /v1/volumes");
+  const namesOf = async (ref: string): Promise<readonly string[]> => {
+    if (volumes.some(({ replaced }) => replaced?.volume === ref) && !volumes.some(({ name }) => name === ref))
+      return [ref];
+    const { name, replicas = [] } = await client("GET /v1/volumes/{ref}", { ref });
+    return [name, ...replicas];
+  };
+  return (await Promise.all(refs.map(namesOf))).flat();
+}
+
+function renderWarning(report: RiskReport, deletion: Deletion): string {
+  const worst = worstRiskAbove("covered", risksOfDeletion(deletion, report));
+  if (worst === undefined) return "";
+  return `\n  warning: ${worst.risk === "own_writes" ? "it may have writes that exist nowhere else" : worst.reason}`;
+}
 
 function printPruneList(
   context: CliContext,
-  pruneInput: PruneInput,
+  report: RiskReport,
   { unused, withStaleData }: Omit<PruneSelection, "notes">,
 ): void {
-  const { sizes, nowMs } = pruneInput;
+  const [sizes, nowMs] = [report.risks, context.nowMs()];
   for (const volume of withStaleData) {
     const { name, oldOn = [], lastUsed } = volume;
     for (const node of oldOn) {
-      const note = isNodeReady(pruneInput, node) ? "" : " (the node is down)";
-      const warning = nodesWithOwnWrites(pruneInput, volume).includes(node) ? OWN_WRITES_WARNING : "";
+      const note = isNodeReady(report, node) ? "" : " (the node is down)";
+      const warning = renderWarning(report, { kind: "old_copies", volume: name, node });
       const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
-      printResult(
-        context,
-        `old copy of ${name} on ${node}: ${size}${note}${warning}${sizeWarning(pruneInput, name, name, node)}`,
-      );
+      printResult(context, `old copy of ${name} on ${node}: ${size}${note}${warning}`);
     }
   }
   for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
@@ -130,8 +153,7 @@ function printPruneList(
       locations.join(", ") || "no data",
       replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
     );
-    const warning =
-      replaced === undefined ? "" : OWN_WRITES_WARNING + sizeWarning(pruneInput, replaced.volume, name, nodes[0]);
+    const warning = replaced === undefined ? "" : renderWarning(report, { kind: "volume", volume: name });
     printResult(context, `volume ${name}: ${size}${warning}`);
   }
 }

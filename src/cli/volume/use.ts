@@ -3,35 +3,54 @@
 // separate data on further nodes.
 
 import { buildCommand } from "@stricli/core";
+import type { DavitClient } from "../../client/types.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode } from "../../core/model/service-spec.ts";
-import { type CliContext, printInfo, printResult } from "../context.ts";
+import {
+  checkComesBackTogether,
+  describeSameMoment,
+  findSameMoment,
+  relatedVolumes,
+  type SameMoment,
+} from "../../core/volumes/same-moment.ts";
+import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
+import { renderLastUse, withNotes } from "./copy-labels.ts";
 import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
 import { warnIfLeavingHostFolders } from "./node-change-warnings.ts";
+import { hasDataGuards } from "./read-risks.ts";
+
+type UseFlags = TransferWaitFlags & { readonly node?: string; readonly yes: boolean };
 
 /** davit volume use VOLUME [--node NODE] */
-export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: string }, [string], CliContext>({
+export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
   docs: {
     brief: "bring back an old copy of a volume, or data that was replaced",
     fullDescription:
-      "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
+      "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
   },
   parameters: {
     positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: {
       node: { kind: "parsed", parse: String, optional: true, brief: "the node whose copy to use", placeholder: "NODE" },
+      yes: { kind: "boolean", brief: "do not ask", default: false },
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
+    aliases: { y: "yes" },
   },
-  async func({ node, ...waitFlags }, ref) {
+  async func({ node, yes, ...waitFlags }, ref) {
     const client = await this.client();
     const volumesBefore = await client("GET /v1/volumes");
-    await checkStaysConsistent(this, volumesBefore, ref);
-    const volume = await requestUse(this, ref, node, waitFlags);
+    const used = await client("GET /v1/volumes/{ref}", { ref });
+    const isGuarded = await hasDataGuards(client);
+    const effects = await (isGuarded ? readEffects : deriveEffects)(client, volumesBefore, used, node);
+    if (!(await confirmEffects(this, volumesBefore, used, { ...effects, yes })))
+      return printInfo(this, "nothing was changed");
+    const body = node === undefined ? {} : { node, ...(isGuarded && { otherVolumes: effects.others?.volumes ?? [] }) };
+    const volume = await requestUse(this, ref, body, waitFlags);
     if (volume === undefined) return;
     const before = volumesBefore.find(({ id }) => id === volume.id);
     const [target] = volume.transfer === undefined ? (volume.tiedTo ?? volume.nodes) : [volume.transfer.to];
@@ -40,7 +59,7 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
       await waitForTransfer(this, volume, waitFlags);
       return;
     }
-    const related = relatedVolumes(await client("GET /v1/volumes"), volume.id);
+    const related = relatedVolumes(await client("GET /v1/volumes"), volume.name);
     for (const { id, name, nodes, tiedTo = nodes, oldOn: nodesWithOldCopy = [] } of related) {
       const previous = volumesBefore.find((other) => other.id === id);
       if (id !== volume.id && (previous?.tiedTo ?? previous?.nodes ?? tiedTo).join() === tiedTo.join()) continue;
@@ -64,12 +83,11 @@ export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: stri
 async function requestUse(
   context: CliContext,
   ref: string,
-  node: string | undefined,
+  body: { readonly node?: string; readonly otherVolumes?: readonly string[] },
   flags: TransferWaitFlags,
 ): Promise<VolumeView | undefined> {
   const client = await context.client();
-  const use = (): Promise<VolumeView> =>
-    client("POST /v1/volumes/{ref}/use", { ref, body: node === undefined ? {} : { node } });
+  const use = (): Promise<VolumeView> => client("POST /v1/volumes/{ref}/use", { ref, body });
   try {
     return await use();
   } catch (error) {
@@ -87,44 +105,79 @@ async function requestUse(
   }
 }
 
-/**
- * Volumes that a service mounts together, such as a database and its log, must be from the same moment. Throws
- * `conflict` if replaced data has such companions, and the services would start before those can be brought back too.
- */
-async function checkStaysConsistent(context: CliContext, volumes: readonly VolumeView[], ref: string): Promise<void> {
-  const client = await context.client();
-  const { name, replaced } = await client("GET /v1/volumes/{ref}", { ref });
-  const original = volumes.find((volume) => volume.name === replaced?.volume);
-  if (original === undefined) return;
-  const related = relatedVolumes(volumes, original.id);
-  // The data that one operation has set aside has the same suffix.
-  const companions = related
-    .map((volume) => volume.name + name.slice(original.name.length))
-    .filter((other) => other !== name && volumes.some((volume) => volume.name === other));
-  if (companions.length === 0) return;
-  const reason = `${companions.join(", ")} ${companions.length === 1 ? "is" : "are"} from the same moment`;
-  const active = (await client("GET /v1/services"))
-    .filter(({ mode }) => !isJobMode(mode))
-    .filter(
-      ({ name: service, stopped, asleep, desired }) =>
-        stopped !== true && (desired > 0 || asleep === true) && original.services?.includes(service) === true,
-    );
-  if (active.length === 0)
-    return printInfo(
-      context,
-      `warning: ${reason}. Before you start the services, bring back what they need of that too`,
-    );
-  const names = active.map((service) => service.name).join(" ");
-  throw new DavitError("conflict", `cannot use ${name} alone while its services run: ${reason}`, {
-    hint: `run davit stop ${names}, then davit volume use for each that you need, then davit start ${names}`,
-  });
+/** What the command means for other volumes. `others` go back to their data on a node. */
+type Effects = {
+  readonly sameMoment: SameMoment | undefined;
+  readonly others: NonNullable<VolumeView["switchesWith"]>[number] | undefined;
+};
+
+async function readEffects(
+  client: DavitClient,
+  volumes: readonly VolumeView[],
+  used: VolumeView,
+  node: string | undefined,
+): Promise<Effects> {
+  const { sameMoment } =
+    volumes.flatMap(({ replacedData = [] }) => replacedData).find(({ name }) => name === used.name) ?? {};
+  if (node === undefined) return { sameMoment, others: undefined };
+  try {
+    const { switchesWith } = await client("POST /v1/volumes/{ref}/use", { ref: used.id, dryRun: true, body: { node } });
+    return { sameMoment, others: switchesWith?.[0] };
+  } catch (error) {
+    // If the node is down, the real request still cancels a deletion that waits there.
+    if (error instanceof DavitError && error.code === "unavailable") return { sameMoment, others: undefined };
+    throw error;
+  }
 }
 
-/** Returns the volume and those that can change their node with it, because a service mounts both. */
-function relatedVolumes(volumes: readonly VolumeView[], id: string): readonly VolumeView[] {
-  const group = new Set(volumes.filter((volume) => volume.id === id));
-  // The loop also visits the volumes that it adds to the set.
-  for (const { services = [] } of group)
-    for (const other of volumes) if (other.services?.some((service) => services.includes(service))) group.add(other);
-  return volumes.filter((volume) => group.has(volume));
+/** An older coordinator has no dry run, and does not keep the data of one moment together. */
+async function deriveEffects(
+  client: DavitClient,
+  volumes: readonly VolumeView[],
+  used: VolumeView,
+  nodeRef: string | undefined,
+): Promise<Effects> {
+  const active = (await client("GET /v1/services")).filter(
+    ({ mode, stopped, asleep, desired }) => !isJobMode(mode) && stopped !== true && (desired > 0 || asleep === true),
+  );
+  const original = used.replaced?.volume ?? used.name;
+  const sameMoment =
+    used.replaced &&
+    findSameMoment(used.name, original, {
+      volumeNames: volumes.map(({ name }) => name),
+      servicesOf: (volume) => volumes.find(({ name }) => name === volume)?.services ?? [],
+      isActive: (service) => active.some(({ name }) => name === service),
+    });
+  checkComesBackTogether(used.name, sameMoment);
+  if (nodeRef === undefined) return { sameMoment, others: undefined };
+  const { name: node } = await client("GET /v1/nodes/{ref}", { ref: nodeRef });
+  const names = relatedVolumes(volumes, original)
+    .filter(({ name, replica = used.replica }) => name !== original && replica === (used.replica ?? replica))
+    .flatMap(({ name, oldOn = [], copy }) => (oldOn.includes(node) || copy?.node === node ? name : []));
+  return { sameMoment, others: names.length === 0 ? undefined : { node, volumes: names } };
+}
+
+/** Names the other volumes that are affected. Returns false if the user does not want them to go back. */
+async function confirmEffects(
+  context: CliContext,
+  volumes: readonly VolumeView[],
+  used: VolumeView,
+  { sameMoment, others, yes }: Effects & { readonly yes: boolean },
+): Promise<boolean> {
+  if (sameMoment?.activeServices.length === 0)
+    printInfo(
+      context,
+      `warning: ${describeSameMoment(sameMoment)}. Before you start the services, bring back what they need of that too`,
+    );
+  if (others === undefined) return true;
+  const names = [used.name, ...others.volumes];
+  printInfo(context, `these volumes go back to their data on ${others.node}, because services mount them together:`);
+  for (const name of names) {
+    const { lastUsed } = volumes.find((volume) => volume.name === name) ?? {};
+    printInfo(context, `  ${withNotes(name, renderLastUse(lastUsed, others.node, context.nowMs()))}`);
+  }
+  if (yes) return true;
+  if (context.canPrompt) return await askYesNo(context, `Take back ${names.join(", ")}?`);
+  printInfo(context, "there is no terminal, so davit takes them back without asking");
+  return true;
 }

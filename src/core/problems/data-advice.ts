@@ -5,6 +5,7 @@
 import type { VolumeView } from "../../contract/volumes.ts";
 import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
+import { commandToBringBack } from "../volumes/same-moment.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */
 export type AgeMsOf = (time: string) => number;
@@ -47,7 +48,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
     const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
     const firstStep = oldOnRemoved.includes(oldNode) ? "; first add its host again with davit node add" : "";
-    const note = `an old copy${lastUse}${comparison}${firstStep}`;
+    const note = `an old copy${lastUse}${comparison}${otherVolumesCaveat(volume, oldNode)}${firstStep}`;
     options.push(copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, note));
   }
   const recoveryOptions = [...options, ...replacedDataOptions(volume, formatAge)]
@@ -59,6 +60,12 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
       ? `run ${emptyCommand} (an empty volume: davit knows of no other copy and no backup)`
       : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${emptyCommand} (an empty volume)`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
+}
+
+/** Returns a clause to append to the advice to use an old copy, if other volumes would go back with it. */
+export function otherVolumesCaveat({ switchesWith }: VolumeView, node: string): string {
+  const others = switchesWith?.find((entry) => entry.node === node)?.volumes;
+  return others === undefined ? "" : `; this also takes ${others.join(", ")} back to the data on ${node}`;
 }
 
 /** A restore to another node would leave the services' other volumes behind, so a promotion must bring those first. */
@@ -73,9 +80,9 @@ function replacedDataOptions(
   { replacedData = [] }: VolumeView,
   formatAge: (time: string) => string,
 ): readonly RecoveryOption[] {
-  return replacedData.slice(0, MAX_REPLACED_OPTIONS).map(({ name, node, at }) => {
+  return replacedData.slice(0, MAX_REPLACED_OPTIONS).map(({ name, node, at, sameMoment }) => {
     const caveat = name.endsWith("-unfinished") ? ", but files may be missing" : "";
-    const text = `davit volume use ${name} (replaced data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
+    const text = `${commandToBringBack(name, sameMoment)} (replaced data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
     return { text, at: undefined, isEmpty: false };
   });
 }

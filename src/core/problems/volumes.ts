@@ -5,7 +5,7 @@
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
-import { type AgeMsOf, recoveryAdvice } from "./data-advice.ts";
+import { type AgeMsOf, otherVolumesCaveat, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { volumeBackupProblems } from "./volume-backups.ts";
 
@@ -129,7 +129,7 @@ function oldCopyWritesProblem(volume: VolumeView, allVolumes: readonly VolumeVie
   const node = second === undefined ? first.node : "NODE";
   const wayBack = oldCopyWrites.every((copy) => lacksOtherVolume(copy.node, volume, allVolumes))
     ? `To go back to it, run davit volume import ${name} < old.tar; the current data then stays as replaced data. Its services cannot return to that node, which lacks another of their volumes.`
-    : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes an old copy. To take back this volume alone, without the others of its services, import that archive.`;
+    : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes an old copy${otherVolumesCaveat(volume, node)}. To take back this volume alone, without the others of its services, import that archive.`;
   return {
     kind: "volume_old_copy_has_writes",
     severity: "warning",

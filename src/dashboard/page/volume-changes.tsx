@@ -197,12 +197,23 @@ export type StaleData = {
 };
 
 export function switchToStaleDataAction(volume: VolumeView, { ref, description, node }: StaleData): DialogAction {
+  const isOldCopy = ref === volume.id && node !== undefined;
+  const otherVolumes = volume.switchesWith?.find((entry) => isOldCopy && entry.node === node)?.volumes ?? [];
   return {
     buttonLabel: "Switch back",
     confirmLabel: "Replace the data",
     subject: volume.name,
     effectText: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The present data stays as stale data.`,
     isDestructive: true,
-    run: () => callApi("POST /v1/volumes/{ref}/use", { ref, body: ref === volume.id && node ? { node } : {} }),
+    fields: otherVolumes.length > 0 && (
+      <p class="notice bad">
+        This also takes {otherVolumes.join(", ")} back to the data on {node}.
+      </p>
+    ),
+    run: () => {
+      // An older coordinator names no other volumes, and would reject the field.
+      const body = isOldCopy ? { node, ...(otherVolumes.length > 0 && { otherVolumes }) } : {};
+      return callApi("POST /v1/volumes/{ref}/use", { ref, body });
+    },
   };
 }

@@ -169,9 +169,9 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "the removal of a node deletes kept data without a confirmation",
-    in: "throwIfDataExistsOnlyOnNode",
-    find: ", ...keptVolumes",
-    replace: "",
+    in: "allCopies",
+    find: ", ...kept]",
+    replace: "]",
     test: { file: "test/cli/volume-prune.test.ts", title: "has left, and needs a confirmation" },
   },
   {

@@ -11,13 +11,14 @@ import type { Node, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
+import { checkComesBackTogether } from "../../volumes/same-moment.ts";
 import { ChangeSet } from "../change-set.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { cancelDeletionOn, checkNoPendingDeletion, nodeName } from "./volume-deletions.ts";
-import { volumesToSwitch } from "./volume-groups.ts";
+import { sameMomentOf, volumesToSwitch } from "./volume-groups.ts";
 import { putNewImport } from "./volume-transfers.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "./volume-users.ts";
 import { switchData } from "./volumes.ts";
@@ -26,6 +27,8 @@ export type UseVolumeDataInput = {
   readonly ref: string;
   /** The node that has the stale data. For replaced data it is needed only to let other volumes go back too. */
   readonly node?: string | undefined;
+  /** The other volumes that the user has agreed to take back. If absent, any may go back. */
+  readonly otherVolumes?: readonly string[] | undefined;
   readonly worldOf: (state: State) => World;
   /** The names of the Docker volumes on the node that has the data. */
   readonly volumeNamesOnNode: ReadonlySet<string>;
@@ -88,11 +91,17 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       throw new DavitError("forbidden", `${prefix}: a service needs it on the same node as a volume of another stack`, {
         hint: "leave the volume on its node, or ask an admin",
       });
+    checkComesBackTogether(requestedVolume.name, sameMomentOf(state, requestedVolume));
     if (input.node === undefined) checkKeepsOtherVolumes(world, requestedVolume, volumes, prefix);
     if (missingVolume !== undefined)
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
         hint: `to keep the current node, export the data and import it: davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}`,
       });
+    checkUserHasAgreed(
+      input,
+      volumes.filter((other) => other !== volume),
+      prefix,
+    );
     checkServicesFit(world, context.nowMs, volumes, node, prefix);
     return requestedVolume === volume
       ? useOldCopy(world, context, { volume, volumes, node }, prefix)
@@ -128,6 +137,14 @@ function checkKeepsOtherVolumes(
       hint: `run davit volume move ${name} ${node}, and then davit volume use ${name}`,
     },
   );
+}
+
+function checkUserHasAgreed({ otherVolumes }: UseVolumeDataInput, switched: readonly Volume[], prefix: string): void {
+  const names = switched.flatMap(({ name }) => (otherVolumes?.includes(name) === false ? name : []));
+  if (names.length > 0)
+    throw new DavitError("conflict", `${prefix}: ${names.join(", ")} would go back to the data on that node too`, {
+      hint: "try again, and confirm the new list of volumes (API: otherVolumes)",
+    });
 }
 
 function checkServicesFit(world: World, nowMs: number, volumes: readonly Volume[], node: Node, prefix: string): void {

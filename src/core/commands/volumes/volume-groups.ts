@@ -6,7 +6,9 @@ import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Service, Volume } from "../../model/records.ts";
+import { isJobMode } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
+import { findSameMoment, type SameMoment } from "../../volumes/same-moment.ts";
 import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
 
 /**
@@ -65,5 +67,29 @@ export function volumesToSwitch(
     const pin = state.volumePin.get(member.id);
     const nodeIds = (isSharedWithGlobalService(state, member) ? pin?.tiedNodeIds : undefined) ?? pin?.nodeIds ?? [];
     return pin?.conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
+  });
+}
+
+/** Names the other volumes that go back to their data on the node if this volume, or this replaced data, is used there. */
+export function otherVolumesToSwitch(state: State, used: Volume, to: NodeId): readonly string[] {
+  const volume = [...state.volume.values()].find(({ name }) => name === used.originalName) ?? used;
+  return volumesToSwitch(state, volume, to, volume === used).flatMap(({ id, name }) => (id === volume.id ? [] : name));
+}
+
+/** For replaced data, returns the replaced data of other volumes that belongs with it. */
+export function sameMomentOf(state: State, replaced: Volume): SameMoment | undefined {
+  if (replaced.originalName === undefined) return undefined;
+  const [volumes, services] = [[...state.volume.values()], [...state.service.values()]];
+  const isActive = ({ mode, stopped, idleReplicas }: Service): boolean =>
+    !isJobMode(mode) &&
+    stopped !== true &&
+    (mode.kind !== "replicated" || mode.replicas > 0 || idleReplicas !== undefined);
+  return findSameMoment(replaced.name, replaced.originalName, {
+    volumeNames: volumes.map(({ name }) => name),
+    servicesOf: (name) => {
+      const volume = volumes.find((other) => other.name === name);
+      return services.flatMap((service) => (volume && mountsVolume(state, service, volume) ? service.name : []));
+    },
+    isActive: (name) => services.some((service) => service.name === name && isActive(service)),
   });
 }
