@@ -64,7 +64,7 @@ export function abortRollout(input: ServiceRef): Command<Service> {
         "deploy the version that the service should run",
       );
     if (!isInProgress(rollout) && rollout.state !== "watching") throw nothingToDoError("abort", service, rollout);
-    const target = manualRollbackVersion(state, service.id, rollout);
+    const target = manualRollbackVersion(state, service, rollout);
     if (target === undefined) {
       const reason =
         rollout.fromVersion === undefined

@@ -28,7 +28,15 @@ import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
-import { addVersion, currentVersion, rollbackTarget, specOf, versionBeforeDeployment, versionsOf } from "./versions.ts";
+import {
+  addVersion,
+  currentVersion,
+  rejectedAfterRollback,
+  rollbackTarget,
+  specOf,
+  versionBeforeDeployment,
+  versionsOf,
+} from "./versions.ts";
 import { isProgram } from "../model/program.ts";
 
 /**
@@ -207,13 +215,14 @@ export function revertToVersion(
 ): CommandOutcome<Service> {
   const changeSet = new ChangeSet();
   checkVolumesExist(state, service, targetVersion);
-  const next = applyRollback(changeSet, service, targetVersion, context, isAbort);
+  const next = applyRollback(state, changeSet, service, targetVersion, context, isAbort);
   restartDependents(state, changeSet, [next], context);
   return changeSet.finish(next);
 }
 
 /** Adds the rollback of one service to a change set. The caller restarts its dependents. */
 export function applyRollback(
+  state: State,
   changeSet: ChangeSet,
   service: Service,
   targetVersion: number,
@@ -225,6 +234,7 @@ export function applyRollback(
     ...withoutLastChangeFields(service),
     version: targetVersion,
     previousVersion: service.version,
+    rejectedVersions: rejectedAfterRollback(state, service, targetVersion),
     isRollback: true,
     ...(isAbort ? { isAborted: true } : {}),
     changeReason: `rolled back by request: ${change}`,

@@ -1,6 +1,6 @@
 // Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
 
-import { phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
+import { isGoodVersion, isRejected, phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
 import { invariant } from "../model/invariant.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
@@ -31,7 +31,7 @@ export function specOf(state: State, service: Service): ServiceSpec {
 
 /**
  * Returns the target of a rollback, which is normally the previous version. If the previous version failed, the target
- * is the last stable version before it, if there is one. The same holds for a second rollback after one that did not
+ * is the last good version before it, if there is one. The same holds for a second rollback after one that did not
  * help, which would otherwise alternate between two versions that never worked.
  */
 export function rollbackTarget(state: State, service: Service): ServiceVersion | undefined {
@@ -40,7 +40,15 @@ export function rollbackTarget(state: State, service: Service): ServiceVersion |
   const isAlternating = service.isRollback && !previous.stable && !currentVersion(state, service).stable;
   if (!isAlternating && !wasReplacedAfterFailure(previous)) return previous;
   const versions = versionsOf(state, service.id);
-  return versions.findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
+  return versions.findLast((stored) => isGoodVersion(service, stored) && stored.version < previous.version) ?? previous;
+}
+
+/** A user's rollback rejects the current version and all that are newer than its target, and accepts the target. */
+export function rejectedAfterRollback(state: State, service: Service, target: number): readonly number[] {
+  return versionsOf(state, service.id)
+    .filter((stored) => stored.version > target || stored.version === service.version || isRejected(service, stored))
+    .map(({ version }) => version)
+    .filter((version) => version !== target);
 }
 
 /**
@@ -114,7 +122,7 @@ function versionsToDelete(state: State, service: Service, versions: readonly Ser
   const neededVersions = new Set<number | undefined>([
     service.version,
     service.previousVersion,
-    versions.findLast((version) => version.stable)?.version,
+    versions.findLast((version) => isGoodVersion(service, version))?.version,
   ]);
   const rollout = state.rollout.get(service.id);
   if (rollout !== undefined) neededVersions.add(rollout.toVersion).add(rollout.fromVersion);

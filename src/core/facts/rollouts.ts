@@ -1,7 +1,7 @@
 // Derives facts about a rollout: its phase, the policy that applies, the rollback target and the outcome of each
 // version. Pure.
 
-import type { Change, ServiceVersion, SupersedeCause } from "../model/records.ts";
+import type { Change, Service, ServiceVersion, SupersedeCause } from "../model/records.ts";
 import type { Rollout, RolloutState } from "../model/rollout.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import {
@@ -100,35 +100,47 @@ export function formatRoundedDuration(ms: number): string {
 /** Looks up a stored version of one service by its number. */
 type VersionLookup = (version: number) => ServiceVersion | undefined;
 
+/** Whether a rollback has undone this version. davit returns to such a version only if a user asks for it. */
+export function isRejected({ rejectedVersions }: Service, version: ServiceVersion): boolean {
+  return rejectedVersions?.includes(version.version) ?? supersedeCauseOf(version) === "rollback";
+}
+
+/** Whether the version was rolled out without a failure, and has not been rejected since. */
+export function isGoodVersion(service: Service, version: ServiceVersion): boolean {
+  return version.stable && !isRejected(service, version);
+}
+
 /**
- * Returns the target of an automatic rollback: the newest earlier version that was rolled out without a failure
- * (`stable`), or else the previous version. Returns undefined for a first deployment and for a forced restart of the
- * same version.
+ * Returns the target of an automatic rollback: the newest earlier good version, or else the previous version unless it
+ * was rejected. Returns undefined for a first deployment and for a forced restart of the same version.
  */
-export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): ServiceVersion | undefined {
+export function lastGoodVersion(
+  service: Service,
+  versionOf: VersionLookup,
+  rollout: Rollout,
+): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
-  // After a rollback, the versions between `fromVersion` and `toVersion` are ones that the user has rejected. So the
-  // search starts at `fromVersion` at most.
   for (let version = Math.min(rollout.fromVersion, rollout.toVersion - 1); version > 0; version--) {
     const candidate = versionOf(version);
-    if (candidate?.stable === true) return candidate;
+    if (candidate !== undefined && isGoodVersion(service, candidate)) return candidate;
   }
-  return versionOf(rollout.fromVersion);
+  const previous = versionOf(rollout.fromVersion);
+  return previous === undefined || isRejected(service, previous) ? undefined : previous;
 }
 
 /**
  * Returns the target of a manual rollback: the previous version if it was fully rolled out and is still stored, or else
  * the last good version.
  */
-export function manualRollbackVersion(state: State, serviceId: string, rollout: Rollout): ServiceVersion | undefined {
+export function manualRollbackVersion(state: State, service: Service, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
-  const versionOf: VersionLookup = (version) => state.serviceVersion.get(versionKey(serviceId, version));
+  const versionOf: VersionLookup = (version) => state.serviceVersion.get(versionKey(service.id, version));
   const previousVersion = versionOf(rollout.fromVersion);
   const wasRolledOut =
     previousVersion?.stable === true ||
     previousVersion?.outcome?.state === "completed" ||
     previousVersion?.outcome?.state === "rolled_back";
-  return wasRolledOut ? previousVersion : lastGoodVersion(versionOf, rollout);
+  return wasRolledOut ? previousVersion : lastGoodVersion(service, versionOf, rollout);
 }
 
 /**

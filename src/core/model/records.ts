@@ -134,6 +134,8 @@ export type Service = {
   readonly version: number;
   /** The version before the last change, which is the default target of `rollback`. Absent for a new service. */
   readonly previousVersion?: number;
+  /** The versions that users have undone with rollbacks. Earlier releases omit it, so read it with `isRejected`. */
+  readonly rejectedVersions?: readonly number[];
   /**
    * Incremented by `update --force`. Tasks created with a lower value are replaced even if their template is unchanged.
    */

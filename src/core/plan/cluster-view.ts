@@ -437,14 +437,16 @@ export class ClusterView {
   }
 
   /** Returns the version to which a failed rollout returns. It skips versions that a confined stack lacks grants for. */
-  fallbackVersion({ id }: Service, rollout: Rollout): ServiceVersion | undefined {
+  fallbackVersion(service: Service, rollout: Rollout): ServiceVersion | undefined {
+    const { id } = service;
     const { state } = this.#world;
     const failed = this.requireVersion(id, rollout.toVersion);
-    return lastGoodVersion((number) => {
+    const usableVersion = (number: number): ServiceVersion | undefined => {
       const version = state.serviceVersion.get(versionKey(id, number));
       if (version === undefined || removedVolumeOf(state, version) !== undefined) return undefined;
       return grantsToReturnTo(state, failed, version).length === 0 ? version : undefined;
-    }, rollout);
+    };
+    return lastGoodVersion(service, usableVersion, rollout);
   }
 
   /** Returns the name of a removed volume that the rollout's previous version mounts. */

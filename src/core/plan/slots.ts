@@ -3,7 +3,14 @@
 // Pure.
 
 import { backoffMs } from "../facts/restarts.ts";
-import { runsBothVersions, isPausedByFailure, phaseOf, policyOf, formatRoundedDuration } from "../facts/rollouts.ts";
+import {
+  runsBothVersions,
+  isPausedByFailure,
+  isRejected,
+  phaseOf,
+  policyOf,
+  formatRoundedDuration,
+} from "../facts/rollouts.ts";
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
@@ -227,7 +234,7 @@ function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: E
   const { service, rollout, taskSet, versionOf } = snapshot;
   if (rollout === undefined || rollout.toVersion !== service.version || taskSet?.isNewVersion === true)
     return service.version;
-  const previousVersion = predecessor?.record.specVersion;
+  const previousVersion = inheritedVersion(snapshot, predecessor);
   const isStored = (version: number | undefined): version is number =>
     version !== undefined && versionOf(version) !== undefined;
   if (taskSet !== undefined) {
@@ -244,6 +251,15 @@ function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: E
   }
   if (phaseOf(rollout) !== "updating" || !isStored(previousVersion)) return service.version;
   return mountsFormerVolume(snapshot, predecessor) ? service.version : previousVersion;
+}
+
+/** Returns the version of a slot's previous task, unless a user has rejected it. */
+function inheritedVersion(
+  { service, versionOf }: ServiceSnapshot,
+  task: EvaluatedTask | undefined,
+): number | undefined {
+  const version = task && versionOf(task.record.specVersion);
+  return version === undefined || isRejected(service, version) ? undefined : version.version;
 }
 
 /**

@@ -15,6 +15,7 @@ import { isEdgeNodeOffline, isEngineDown, isNodeGone, isOutOfAllRoutes, isTaskGo
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { hasHandedOver, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
+import { UserRollbacks } from "./user-rollbacks.ts";
 import type { ViolationRecorder } from "./violation.ts";
 import { meetsConstraints } from "./wait-checks.ts";
 
@@ -31,8 +32,7 @@ export class PlanChecks extends BaseObserver {
   #coordinating: RunningCoordinator | undefined;
   /** The failed rollouts, as `<service>/<version>/<force>`. An entry remains until a user changes the service. */
   readonly #failed = new Set<string>();
-  /** The version from which each update began, by service ID and new version. */
-  readonly #fromVersions = new Map<string, number | undefined>();
+  readonly #rollbacks = new UserRollbacks();
   readonly #trials: TrialChecks;
   readonly #parallelism: ParallelismChecks;
   readonly #withdrawnMs = new Map<string, number>();
@@ -56,6 +56,7 @@ export class PlanChecks extends BaseObserver {
     this.#state = copyState(coordinating.queue.state);
     this.#coordinating = coordinating;
     this.#trials.restart();
+    this.#rollbacks.forgetUnsaved(this.#state);
     for (const key of this.#failed) if (!hasFailedDurably(coordinating.queue.state, key)) this.#failed.delete(key);
   }
 
@@ -323,19 +324,29 @@ export class PlanChecks extends BaseObserver {
       !this.#failed.has(key),
       () => `${nameOf(state, task)} is made of version ${task.specVersion}, which failed`,
     );
+    this.#findings.check(
+      "S11",
+      state.task.has(task.id) || !this.#rollbacks.hasRejected(task.serviceId, task.specVersion),
+      () => `${nameOf(state, task)} is made of version ${task.specVersion}, which the user rejected`,
+    );
   }
 
   #checkServiceChange(state: MutableState, before: Service | undefined, service: Service): void {
     const isByItself = service.isAutoRollback === true && service.version !== before?.version;
     if (!isByItself || before === undefined) {
+      if (before !== undefined) this.#rollbacks.noteCommand(before, service);
       for (const key of this.#failed) if (key.startsWith(`${service.id}/`)) this.#failed.delete(key);
       return;
     }
     this.#findings.check("S11", !before.isRollback, () => `a rollback of ${service.name} is rolled back`);
-    // Versions above the one that the update began from were rolled back, so they do not count.
-    const highest = Math.min(this.#fromVersions.get(`${service.id}/${before.version}`) ?? Infinity, before.version - 1);
+    this.#findings.check(
+      "S11",
+      !this.#rollbacks.hasRejected(service.id, service.version),
+      () => `${service.name} goes back to version ${service.version}, which the user rejected`,
+    );
     const stable = [...state.serviceVersion.values()].filter(
-      (version) => version.serviceId === service.id && version.stable && version.version <= highest,
+      (version) =>
+        version.serviceId === service.id && version.stable && !this.#rollbacks.hasRejected(service.id, version.version),
     );
     const newest = Math.max(0, ...stable.map((version) => version.version));
     this.#findings.check(
@@ -349,7 +360,6 @@ export class PlanChecks extends BaseObserver {
   /** Tracks failed rollouts. Resuming a rollout clears its failure. */
   #checkRolloutChange(state: MutableState, rollout: Rollout): void {
     this.#checkFailureRatio(state, rollout);
-    this.#fromVersions.set(`${rollout.id}/${rollout.toVersion}`, rollout.fromVersion);
     const key = `${rollout.id}/${rollout.toVersion}/${rollout.forceUpdateCount}`;
     const before = state.rollout.get(rollout.id);
     const wasPaused = before?.state === "paused";

@@ -189,7 +189,7 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a rollback returns to the previous version even if it was not stable",
     in: "lastGoodVersion",
-    find: "if (candidate?.stable === true)",
+    find: "if (candidate !== undefined && isGoodVersion(service, candidate))",
     replace: "if (candidate !== undefined)",
   },
   {

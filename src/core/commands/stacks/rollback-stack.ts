@@ -34,7 +34,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
       const current = currentVersion(state, service);
       warnings.push(...changedVolumeWarnings(current.spec, target.spec));
       checkVolumesExist(state, service, target.version);
-      reverted.push(applyRollback(changeSet, service, target.version, context));
+      reverted.push(applyRollback(state, changeSet, service, target.version, context));
       steps.push({
         kind: "update",
         subject: { kind: "service", name: service.name },

@@ -1,0 +1,32 @@
+// Remembers the rollbacks and aborts that the user has commanded. S11 takes the rejected versions from this list, not
+// from what the coordinator has recorded about them.
+
+import type { Service } from "../../../src/core/model/records.ts";
+import type { State } from "../../../src/core/model/world.ts";
+
+type Rollback = { readonly serviceId: string; readonly index: number; readonly from: number; readonly to: number };
+
+export class UserRollbacks {
+  #rollbacks: Rollback[] = [];
+
+  /** Takes a service before and after a command of the user. */
+  noteCommand({ version: from }: Service, { id, index, version: to, isRollback }: Service): void {
+    if (isRollback && from !== to) this.#rollbacks.push({ serviceId: id, index, from, to });
+  }
+
+  /** Forgets the commands that a coordinator had not saved when it crashed. */
+  forgetUnsaved(state: State): void {
+    this.#rollbacks = this.#rollbacks.filter(
+      ({ serviceId, index }) => index <= (state.service.get(serviceId)?.index ?? 0),
+    );
+  }
+
+  /** Whether the user has left this version or gone back past it, and has not returned to it since. */
+  hasRejected(id: string, version: number): boolean {
+    const last = this.#rollbacks.findLast(
+      ({ serviceId, from, to }) =>
+        serviceId === id && (version === from || version === to || (to < version && version < from)),
+    );
+    return last !== undefined && last.to !== version;
+  }
+}
