@@ -4,7 +4,6 @@
 
 import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "../core/commands/jobs.ts";
 import { currentVersion } from "../core/commands/versions.ts";
-import { unmetDependency } from "../core/facts/dependencies.ts";
 import { deploymentKey, runsOf } from "../core/facts/jobs.ts";
 import { taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -139,12 +138,17 @@ const ZERO_COUNTS = { desired: 0, healthy: 0, updated: 0 } as const;
 
 /**
  * Returns the progress of the run that a user waits for, or a finished result if there is no such run. `tasks` are all
- * tasks of the job.
+ * tasks of the job. `blocked` is the outcome if the job has an unmet dependency.
  */
-export function jobProgress(world: World, service: Service, tasks: readonly Task[]): JobProgress {
-  const unmet = unmetDependency(world, service, currentVersion(world.state, service), tasks);
-  if (unmet !== undefined && isRunPending(world, service))
-    return { ...ZERO_COUNTS, state: "converging", done: false, ok: true, message: unmet.reason };
+export function jobProgress(
+  world: World,
+  service: Service,
+  tasks: readonly Task[],
+  blocked: Omit<JobProgress, keyof typeof ZERO_COUNTS> | undefined,
+): JobProgress {
+  // A run that a user has requested does not wait for dependencies.
+  if (blocked !== undefined && isRunPending(world, service) && !isRunRequested(world, service))
+    return { ...ZERO_COUNTS, ...blocked };
   if (isRunPending(world, service))
     return { ...ZERO_COUNTS, state: "converging", done: false, ok: true, message: "its run is about to start" };
   const lastRun = runToReport(runsOf(world, service));
@@ -181,9 +185,13 @@ function isRunPending(world: World, service: Service): boolean {
   const version = currentVersion(state, service);
   const { job: spec } = version.spec;
   const jobState = state.job.get(service.id);
-  if ((service.job?.requestedRunCount ?? 0) > (jobState?.requestedRunCount ?? 0)) return true;
+  if (isRunRequested(world, service)) return true;
   const runsAtDeploy = spec?.schedule === undefined && spec?.after.length === 0 && service.job?.suspended !== true;
   return runsAtDeploy && jobState?.deploymentKey !== deploymentKey(service, version);
+}
+
+function isRunRequested({ state }: World, { id, job }: Service): boolean {
+  return (job?.requestedRunCount ?? 0) > (state.job.get(id)?.requestedRunCount ?? 0);
 }
 
 function activeRunProgress(

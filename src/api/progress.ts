@@ -2,6 +2,8 @@
 // result includes a message that explains the wait. Pure.
 
 import type { ProgressView } from "../contract/system.ts";
+import { currentVersion } from "../core/commands/versions.ts";
+import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import {
   engineDownCondition,
@@ -20,6 +22,7 @@ import {
   isTaskUpToDate,
   hasTerminated,
   isCompleted,
+  isHealthy,
   isOnLostNode,
   isDesiredOrNotTerminated,
   isResizing,
@@ -40,7 +43,7 @@ import { compareTasks, taskView } from "./tasks.ts";
 /** After this many failed attempts, a task counts as failing persistently. */
 const PERSISTENT_FAILURE_ATTEMPTS = 3;
 
-type Outcome = Pick<ProgressView, "state" | "done" | "ok" | "result" | "message">;
+type Outcome = Pick<ProgressView, "state" | "done" | "ok" | "result" | "message" | "failedDependency">;
 
 /**
  * Returns the progress of a service. With `waitMonitor`, the service is not done until the rollout's monitor period has
@@ -70,8 +73,10 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     const counts = { desired: 0, healthy: 0, updated: 0 };
     return { service: service.name, serviceId, ...stopOutcome(world, tasks), ...counts, tasks: views };
   }
-  if (isJobMode(service.mode))
-    return { service: service.name, serviceId, ...jobProgress(world, service, tasks), tasks: views };
+  if (isJobMode(service.mode)) {
+    const progress = jobProgress(world, service, tasks, dependencyOutcome(world, service, tasks));
+    return { service: service.name, serviceId, ...progress, tasks: views };
+  }
   const summary = summarizeService(world, service, tasks);
   const healthyOrCompletedTasks = summary.activeTasks.filter(
     (task) => (summary.healthy.includes(task) && !isResizing(state, task)) || isCompleted(state, task),
@@ -211,20 +216,23 @@ function serviceOutcome(
     ? (pausedOutcome(summary, rollout) ?? sideBySideOutcome(summary, rollout, waitMonitor))
     : undefined;
   if (rolloutOutcome !== undefined) return rolloutOutcome;
+  const isIncomplete = isYetToComplete(world.state, summary);
   const hasAllDesiredTasks =
+    !isIncomplete &&
     updatedCount >= desiredTaskCount &&
     activeTasks.length === desiredTaskCount &&
     !tasks.some((task) => isStopping(task) && mayHaveContainer(world, task) && !cannotBeStopped(world, task));
   const hasRolloutEnded = isCurrentRollout && ["watching", "completed", "rolled_back"].includes(rollout.state);
   if (hasAllDesiredTasks && hasRolloutEnded && (service.moves ?? []).length === 0)
     return convergedOutcome(world, summary, rollout, waitMonitor);
-  const failure = hasRolloutEnded ? persistentFailureOutcome(world, summary, rollout) : undefined;
+  const failure = hasRolloutEnded && !isIncomplete ? persistentFailureOutcome(world, summary, rollout) : undefined;
   if (failure !== undefined) return failure;
   if (hasRolloutEnded && (service.moves ?? []).length > 0)
     return { state: "converging", done: false, ok: true, message: remainingMovesMessage(service.moves?.length ?? 0) };
-  const blockedOutcome = dependencyOutcome(world, summary, tasks);
+  const blockedOutcome = dependencyOutcome(world, service, tasks);
   if (blockedOutcome !== undefined) return blockedOutcome;
   const permanentFailure =
+    (isIncomplete ? failedAttemptOutcome(world.state, summary) : undefined) ??
     restartLoopOutcome(world, summary) ??
     (isCurrentRollout ? firstDeploymentFailureOutcome(world, summary, rollout) : undefined);
   if (permanentFailure !== undefined) return permanentFailure;
@@ -246,7 +254,8 @@ function serviceOutcome(
     state: isRollingBack ? "rolling_back" : "converging",
     done: false,
     ok: !isRollingBack || service.isAutoRollback !== true,
-    message: waitingMessage(world, summary, updatedCount),
+    message:
+      isIncomplete && updatedCount > 0 ? "waiting for it to complete" : waitingMessage(world, summary, updatedCount),
   };
 }
 
@@ -254,17 +263,40 @@ function remainingMovesMessage(count: number): string {
   return count === 1 ? "1 task is still to move" : `${count} tasks are still to move`;
 }
 
-/** Returns the outcome for a service that waits for a dependency. If the dependency fails, this service fails too. */
-function dependencyOutcome(
-  world: World,
-  { service, version }: ServiceSummary,
-  tasks: readonly Task[],
-): Outcome | undefined {
-  const unmet = unmetDependency(world, service, version, tasks);
+/** Whether others wait for the service to complete, and it has not. Being healthy is then not enough. */
+function isYetToComplete(state: State, { service, activeTasks }: ServiceSummary): boolean {
+  return !activeTasks.every((task) => isCompleted(state, task)) && servicesAwaiting(state, service).length > 0;
+}
+
+/**
+ * Returns a failure if the update of a service that must complete has had a failed attempt, even after the monitor
+ * period. A first deployment keeps trying, because its database may still be starting.
+ */
+function failedAttemptOutcome(state: State, { service, version }: ServiceSummary): Outcome | undefined {
+  const task = findFailedAttempt(state, service);
+  if (task === undefined) return undefined;
+  const status = state.taskStatus.get(task.id);
+  const isRestarted = version.spec.template.restart.condition !== "none";
+  if (isRestarted && (service.previousVersion === undefined || version.spec.update.failureAction === "continue"))
+    return undefined;
+  const reason = status?.failureHistory?.reason ?? status?.reason ?? "";
+  const message = `${taskName(task, state)} failed${isRestarted ? "" : " and is not restarted"}${reason === "" ? "" : `: ${reason}`}`;
+  return { state: "converging", done: true, ok: false, message };
+}
+
+/**
+ * Returns the outcome for a service or job that waits for a dependency. If the dependency fails, the change fails too,
+ * unless it is a rollback.
+ */
+function dependencyOutcome(world: World, service: Service, tasks: readonly Task[]): Outcome | undefined {
+  const unmet = unmetDependency(world, service, currentVersion(world.state, service), tasks);
   if (unmet === undefined) return undefined;
-  const dependencyProgress = progressView(world, unmet.blocker.id, false);
-  const hasDependencyFailed = dependencyProgress.done && !dependencyProgress.ok;
-  return { state: "converging", done: hasDependencyFailed, ok: !hasDependencyFailed, message: unmet.reason };
+  const waiting = { state: "converging", done: false, ok: true, message: unmet.reason } as const;
+  if (service.isRollback) return waiting;
+  const { done, ok } = progressView(world, unmet.blocker.id, false);
+  if (unmet.isCancelled !== true && (!done || ok)) return waiting;
+  const note = tasks.some((task) => isHealthy(world, task)) ? "; the old tasks keep running" : "";
+  return { ...waiting, done: true, ok: false, message: `${unmet.reason}${note}`, failedDependency: unmet.blocker.name };
 }
 
 function pausedOutcome({ service }: ServiceSummary, rollout: Rollout): Outcome | undefined {

@@ -4,6 +4,7 @@
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { isOnHoldFor } from "../core/facts/blocked-volumes.ts";
+import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
 import { type CrashLoop, findCrashLoop } from "../core/facts/crash-loops.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { lacksDockerChains } from "../core/facts/docker-errors.ts";
@@ -147,6 +148,7 @@ export function serviceProblem(
     crashLoop !== undefined && isExplainedByCrashLoop && !isUpdateHalted
       ? crashLoopProblem(world, service, crashLoop)
       : (currentProblem ??
+        dependencyProblem(world, nowMs, summary) ??
         (hasNoTasksLeft
           ? firstTaskProblem(world, nowMs, service, usage)
           : endedTaskProblem(world, service, activeTasks)) ??
@@ -213,13 +215,6 @@ function liveTaskProblem(
   }
   const blockedReplacement = problemTasks.map((task) => replacementProblem(world, task)).find(Boolean);
   if (blockedReplacement !== undefined) return blockedReplacement;
-  const blockedTask = problemTasks.find(({ waitsFor }) => waitsFor === "service");
-  if (blockedTask?.waitReason !== undefined && hasFailedDependency(world, nowMs, service))
-    return {
-      cause: "dependency",
-      reason: blockedTask.waitReason,
-      hint: "repair the service or job that it depends on",
-    };
   return isUpdateHalted
     ? {
         cause: "update_paused",
@@ -234,6 +229,22 @@ function haltedUpdateHint({ name, isRollback }: Service): string {
   return isRollback
     ? `continue the rollback: davit rollout resume ${name}`
     : `roll back: davit service rollback ${name}`;
+}
+
+/** Returns a problem if the first start or an update of the service waits for a dependency that has failed. */
+function dependencyProblem(
+  world: World,
+  nowMs: number,
+  { service, version, tasks }: ServiceSummary,
+): ServiceView["problem"] {
+  const unmet = service.isRollback ? undefined : unmetDependency(world, service, version, tasks);
+  if (unmet === undefined || !hasFailedDependency(world, nowMs, service)) return undefined;
+  return {
+    cause: "dependency",
+    reason: unmet.reason,
+    hint: `read the logs (davit service logs ${unmet.blocker.name}), remove the cause, and deploy again`,
+    ...(service.previousVersion === undefined ? {} : { hasFailedUpdate: true }),
+  };
 }
 
 /**
@@ -407,6 +418,7 @@ function hasFailedDependency(world: World, nowMs: number, dependent: Service): b
     const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === id);
     const unmet = unmetDependency(world, service, currentVersion(state, service), tasks);
     if (unmet === undefined) return seen.size > 1 && isServiceFailing(world, nowMs, service, tasks);
+    if (unmet.isCancelled === true) return true;
     service = unmet.blocker;
   }
   return false;
@@ -414,6 +426,8 @@ function hasFailedDependency(world: World, nowMs: number, dependent: Service): b
 
 function isServiceFailing(world: World, nowMs: number, service: Service, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return runsOf(world, service).at(-1)?.state === "failed";
+  if (servicesAwaiting(world.state, service).length > 0 && findFailedAttempt(world.state, service) !== undefined)
+    return true;
   const liveTasks = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
   return liveTaskProblem(world, nowMs, service, liveTasks) !== undefined;
 }

@@ -276,7 +276,10 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
  * kept for a rollback. In the state `watching`, davit monitors the service after an update.
  */
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
-  const failedServices = progress.filter((service) => service.done && !service.ok);
+  // The services that only wait for a failed one come last, so that the error starts with the cause.
+  const failedServices = progress
+    .filter((service) => service.done && !service.ok)
+    .toSorted((a, b) => Number(a.failedDependency !== undefined) - Number(b.failedDependency !== undefined));
   const [first] = failedServices;
   if (first !== undefined) throw notConvergedError(first, failedServices, options);
   for (const { service, state, message } of progress) {
@@ -304,7 +307,7 @@ function notConvergedError(
 ): DavitError {
   const isUnschedulable = failedServices.some((service) => service.state === "unplaceable");
   const moreSuffix = failedServices.length > 1 ? `, and ${failedServices.length - 1} more` : "";
-  const name = first.service;
+  const { service: name, failedDependency: causeName = name } = first;
   // A first deployment has no version to roll back to, and an automatic rollback has already happened.
   const isFirstVersion = first.tasks.length > 0 && first.tasks.every(({ specVersion }) => specVersion === 1);
   if (!isUnschedulable && moreSuffix === "" && first.result === "cancelled")
@@ -313,7 +316,9 @@ function notConvergedError(
     });
   const failedTasks = first.tasks.filter(hasAttemptFailed);
   const hasNoLogs = failedTasks.length > 0 && failedTasks.every(({ state }) => state === "rejected");
-  const canRollBack = first.state !== "rolled_back" && !isFirstVersion;
+  // The rollback of a dependency alone would not undo the change of the services that wait for it.
+  const isAwaited = failedServices.some(({ failedDependency }) => failedDependency === name);
+  const canRollBack = first.state !== "rolled_back" && !isFirstVersion && !isAwaited;
   const rollback = rollbackCommand ?? (canRollBack ? `davit service rollback ${name}` : undefined);
   const rollbackHint = rollback === undefined ? "" : `, or run ${rollback}`;
   return new DavitError(
@@ -326,7 +331,7 @@ function notConvergedError(
       ],
       hint: isUnschedulable
         ? UNSCHEDULABLE_HINT
-        : `see ${hasNoLogs ? "" : `davit service logs ${name} and `}davit service ps --all ${name}. Correct the service and deploy again${rollbackHint}`,
+        : `see ${hasNoLogs ? "" : `davit service logs ${causeName} and `}davit service ps --all ${causeName}. Correct the service and deploy again${rollbackHint}`,
     },
   );
 }

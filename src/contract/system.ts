@@ -118,6 +118,8 @@ export const progressSchema = z
     ok: z.boolean(),
     /** Set if the service has converged without running tasks: it is stopped, has completed, or its run was cancelled. */
     result: optional(z.enum(["stopped", "completed", "cancelled"])),
+    /** Set if the change has failed only because of this service, which it depends on. */
+    failedDependency: optional(text),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: integer,

@@ -237,6 +237,19 @@ describe("davit deploy SERVICE", () => {
     expect(await others()).toEqual(before);
   });
 
+  test("deploying a named service includes the services that must complete before it, unless --no-deps is given", async () => {
+    const { davit, cwd } = await project();
+    const services = `
+      api: { image: api:v1, depends_on: { seed: { condition: service_completed_successfully } } }
+      seed: { image: api:v1, depends_on: { migrate: { condition: service_completed_successfully } } }
+      migrate: { image: api:v1, depends_on: [cache] }
+      cache: { image: cache:v1 }`;
+    writeFileSync(join(cwd, "compose.yaml"), `services:${services}`);
+    const planned = async (line: string) => (await davit(line)).stdout.match(/(?<=service shop_)\w+/g)?.sort();
+    expect(await planned("deploy --dry-run api")).toEqual(["api", "migrate", "seed"]);
+    expect(await planned("deploy --dry-run --no-deps api")).toEqual(["api"]);
+  });
+
   test("deploying only named services warns about a missing dependency, and refuses an unknown service or a port that another service uses", async () => {
     const { davit, cwd } = await project();
     await davit("down db");

@@ -267,7 +267,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     if (isJobMode(service.mode) && service.stack !== undefined)
       printInfo(
         this,
-        `warning: services that wait for this job keep their new version, and start when it succeeds; davit stack rollback ${service.stack} rolls them back too`,
+        `warning: services that wait for this job keep their new version; davit stack rollback ${service.stack} rolls them back too`,
       );
     await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },

@@ -46,7 +46,13 @@ import {
   type WaitFlags,
   waitUnlessDetached,
 } from "../wait.ts";
-import { checkDeployArguments, COMPOSE_UP_FLAGS, type ComposeUpFlags, withOnlyServices } from "./deploy-arguments.ts";
+import {
+  checkDeployArguments,
+  COMPOSE_UP_FLAGS,
+  type ComposeUpFlags,
+  withAwaitedCompletions,
+  withOnlyServices,
+} from "./deploy-arguments.ts";
 import { withSourceLocations } from "../../compose/error-locations.ts";
 import { buildImages, describeUnbuiltImages } from "./build.ts";
 import { readGitSource } from "./git-source.ts";
@@ -73,7 +79,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   docs: {
     brief: "deploy or update a stack from Compose files",
     fullDescription:
-      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services and the ones that must complete before them, such as a migration; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
   },
   parameters: {
     aliases: { f: "file", p: "name", d: "detach" },
@@ -105,7 +111,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     checkDeployArguments(flags, names);
     const compose = await readCompose(this, { ...flags, requestedServices: names }, createVolumeFinder(this));
     if (names.length === 0 && !(await confirmRemovals(this, compose, flags))) return;
-    const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, names);
+    const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
+    const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, selectedNames);
     const secretValues = await readSecrets(this, secrets);
     const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
       const builtStack = await buildImages(context, loadedStack, builds, { ...flags, dryRun });

@@ -1,7 +1,8 @@
-// Handles the arguments that `davit deploy` shares with `docker compose up`: service names, and Compose flags that
-// request behaviour that is already davit's default. Pure.
+// Handles the arguments that `davit deploy` shares with `docker compose up`: service names, --no-deps, and Compose
+// flags that request behaviour that is already davit's default. Pure.
 
 import { selectServices, usedSecretNames } from "../../core/commands/stacks/select-services.ts";
+import { awaitedCompletions } from "../../core/facts/completion.ts";
 import { closestMatch } from "../../core/model/closest-match.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { ComposeResult } from "../compose-files.ts";
@@ -9,9 +10,8 @@ import type { ComposeResult } from "../compose-files.ts";
 export const COMPOSE_UP_FLAGS = {
   noDeps: {
     kind: "boolean",
-    brief: "no effect: deploy SERVICE touches no other service",
+    brief: "with SERVICE: leave out the services that must complete before it",
     default: false,
-    hidden: true,
   },
   removeOrphans: {
     kind: "boolean",
@@ -32,6 +32,15 @@ export function checkDeployArguments(flags: ComposeUpFlags, names: readonly stri
     throw new DavitError("invalid_input", "--remove-orphans applies only to a whole stack", {
       hint: "leave out either the flag or the service names",
     });
+}
+
+/** Adds the services that must complete before the named ones, so that no new version starts without its migration. */
+export function withAwaitedCompletions(compose: ComposeResult, names: readonly string[]): readonly string[] {
+  const fullNames = new Set(names.map((name) => fullNameOf(compose, name)));
+  for (const fullName of fullNames)
+    for (const awaited of awaitedCompletions(compose.stack.services.find(({ name }) => name === fullName) ?? {}))
+      fullNames.add(awaited);
+  return [...fullNames].map((name) => name.slice(compose.stack.name.length + 1));
 }
 
 /** Keeps only the named services, and the builds and secrets that they need. Without names it keeps everything. */

@@ -1,8 +1,11 @@
 // Resumes a failed update when the same specification is deployed again, and ignores its earlier failures. Their cause
-// may have been fixed, for example by pushing a missing image. Pure.
+// may have been fixed, for example by pushing a missing image. A failed migration runs again. Pure.
 
+import { findFailedAttempt, servicesAwaiting, upToDateTasks, wasCancelledFor } from "../facts/completion.ts";
+import { runsOf } from "../facts/jobs.ts";
 import { isPausedByFailure } from "../facts/rollouts.ts";
 import type { Service } from "../model/records.ts";
+import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { DeployStepView } from "../../contract/stacks.ts";
 import type { ChangeSet } from "./change-set.ts";
@@ -43,6 +46,27 @@ export function retryFailedRollout(
 }
 
 /**
+ * Decides how a deployment retries a service or job that others wait for, and that has failed to complete. An attempt
+ * that is running is not interrupted, because it may be changing data.
+ */
+export function completionRetryOf(state: State, service: Service): "run_again" | "await_attempt" | undefined {
+  const dependents = servicesAwaiting(state, service);
+  if (dependents.length === 0) return undefined;
+  if (service.isRollback && dependents.some((dependent) => wasCancelledFor(state, service, dependent)))
+    return "run_again";
+  if (isJobMode(service.mode)) {
+    const runs = runsOf({ state }, service);
+    const start = runs.findLastIndex(({ cause }) => cause === "deployed");
+    const hasFailed =
+      start >= 0 && !runs.slice(start).some((run) => run.state === "running" || run.state === "succeeded");
+    return hasFailed ? "run_again" : undefined;
+  }
+  if (findFailedAttempt(state, service) === undefined) return undefined;
+  const isRunning = upToDateTasks(state, service).some(({ id }) => state.taskStatus.get(id)?.state === "running");
+  return isRunning ? "await_attempt" : "run_again";
+}
+
+/**
  * Returns the deployment step for a service whose specification is unchanged, and retries its failed update if there is
  * one.
  */
@@ -54,6 +78,16 @@ export function deployUnchangedService(
 ): DeployStepView {
   const subject = { kind: "service", name: service.name } as const;
   const retry = retryFailedRollout(state, changeSet, service, nowMs);
+  if (retry === undefined && completionRetryOf(state, service) === "await_attempt") {
+    // Failures before `updatedAtMs` are not this deployment's.
+    changeSet.replace("service", service, { ...service, updatedAtMs: nowMs });
+    return {
+      kind: "update",
+      subject,
+      description: "it has failed, and is already running again",
+      replacesTasks: false,
+    };
+  }
   if (retry === undefined) return { kind: "unchanged", subject, description: "", replacesTasks: false };
   const description = `its update is tried again (${retry.failure})`;
   return { kind: "update", subject, description, replacesTasks: true, eventType: "service.rollout_resumed" };

@@ -4,7 +4,7 @@
 import type { TaskFailureCause } from "../../contract/constants.ts";
 import type { Service, Task, TaskStatus } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { failedAttempts, failureCauseOf, hasExhaustedRetries } from "./tasks.ts";
+import { failedAttempts, failureCauseOf, hasExhaustedRetries, isCompleted } from "./tasks.ts";
 
 /** The number of failures that counts as a crash loop. A few failures are normal while a task's dependencies start. */
 const CRASH_LOOP_FAILURES = 3;
@@ -57,7 +57,7 @@ export function findCrashLoop(
   for (const slotTasks of slots.values()) {
     const sortedTasks = slotTasks.toSorted((a, b) => a.createdAtMs - b.createdAtMs);
     const task = sortedTasks.at(-1);
-    if (task === undefined) continue;
+    if (task === undefined || isCompleted(state, task)) continue;
     if (task.desired !== "running" && !(hasEmptySlot && awaitsReplacement(state, service, task))) continue;
     const statuses = sortedTasks.flatMap(({ id }) => state.taskStatus.get(id) ?? []);
     if (!isCrashLooping(statuses.flatMap(failureTimesOf), nowMs)) continue;

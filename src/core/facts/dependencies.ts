@@ -1,17 +1,28 @@
 // Evaluates `depends_on`. A service waits for its dependencies before it starts its first tasks, and again before it
 // starts a new version. Tasks that are later moved, restarted or added do not wait. Dependencies that are scaled to
-// zero, stopped, removed or suspended are ignored. Pure.
+// zero, stopped, removed or suspended are ignored. A rollback waits only while that does no harm. Pure.
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import { type Dependency, isJobMode } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
+import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./completion.ts";
 import { deploymentKey, runsOf } from "./jobs.ts";
-import { hasFailed, isTaskUpToDate, isCompleted, isHealthy } from "./tasks.ts";
+import { isOfflineEdgeNode } from "./nodes.ts";
+import { isPaused } from "./rollouts.ts";
+import { hasFailed, isTaskUpToDate, isCompleted, isHealthy, isOnLostNode } from "./tasks.ts";
 
 /** A dependency that blocks a service, and the reason. */
-export type UnmetDependency = { readonly blocker: Service; readonly reason: string };
+export type UnmetDependency = {
+  readonly blocker: Service;
+  readonly reason: string;
+  /** Set if the dependency will not complete unless it is deployed again. */
+  readonly isCancelled?: true;
+};
+
+/** The longest time that the planner lets a rollback wait. A rollback is urgent, and a dependency may hang. */
+export const MAX_ROLLBACK_WAIT_MS = 60_000;
 
 /**
  * Rollouts in these states make no more changes. In "watching", the new tasks are only being monitored for failures.
@@ -30,17 +41,31 @@ export function unmetDependency(
 ): UnmetDependency | undefined {
   const { dependsOn = [] } = version.spec;
   if (service.stopped === true) return undefined;
-  if (dependsOn.length === 0 || service.isRollback || hasVersionStarted(world, service, version, tasks))
-    return undefined;
-  const isFirstDeployment =
-    world.state.rollout.get(service.id)?.fromVersion === undefined && service.previousVersion === undefined;
+  if (dependsOn.length === 0 || hasVersionStarted(world, service, version, tasks)) return undefined;
+  if (service.isRollback && !mayRollbackWait(world, service, tasks)) return undefined;
   for (const dependency of dependsOn) {
     const blocker = findServiceByName(world, dependency.service);
-    if (blocker === undefined || (!isFirstDeployment && !isBeingUpdated(world, blocker))) continue;
-    const reason = checkDependency(world, blocker, dependency);
+    if (blocker === undefined || (service.isRollback && !blocker.isRollback)) continue;
+    const required = dependency.required && !service.isRollback;
+    const mustComplete = dependency.condition === "service_completed_successfully";
+    if (mustComplete && required && wasCancelledFor(world.state, blocker, service)) {
+      const reason = `its dependency ${blocker.name} was ${blocker.stopped === true ? "stopped" : "rolled back"} before it completed`;
+      return { blocker, reason, isCancelled: true };
+    }
+    // A restart, and an update whose dependency is optional, only keep their order with other changes.
+    const isOnlyOrdered = version.stable || (!required && service.previousVersion !== undefined);
+    if (isOnlyOrdered && !mustComplete && !isBeingUpdated(world, blocker)) continue;
+    const reason = checkDependency(world, blocker, { ...dependency, required });
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
   return undefined;
+}
+
+/** A rollback may wait only if a user asked for it, and as long as all tasks of the service work. */
+function mayRollbackWait(world: World, service: Service, tasks: readonly Task[]): boolean {
+  if (isJobMode(service.mode)) return true;
+  const works = (task: Task): boolean => isHealthy(world, task) || isCompleted(world.state, task);
+  return service.isAutoRollback !== true && tasks.filter(({ desired }) => desired === "running").every(works);
 }
 
 /**
@@ -51,27 +76,27 @@ export function unmetDependency(
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode))
     return world.state.job.get(service.id)?.deploymentKey === deploymentKey(service, version);
-  const rollout = world.state.rollout.get(service.id);
-  const isCurrentRollout =
-    rollout?.toVersion === service.version && rollout.forceUpdateCount === service.forceUpdateCount;
-  if (isCurrentRollout && (rollout.progress?.done ?? 0) > 0) return true;
-  return tasks.some((task) => task.nodeId !== undefined && isTaskUpToDate(world.state, service, version, task));
+  const rollout = currentRolloutOf(world, service);
+  if ((rollout?.progress?.done ?? 0) > 0) return true;
+  if (rollout?.fromVersion !== undefined && SETTLED_STATES.has(rollout.state)) return true;
+  // A task that has ended may be from an earlier deployment of the same template.
+  const isOfThisChange = ({ desired, specVersion }: Task): boolean =>
+    desired === "running" || (specVersion === version.version && !service.isRollback);
+  return tasks.some(
+    (task) => task.nodeId !== undefined && isOfThisChange(task) && isTaskUpToDate(world.state, service, version, task),
+  );
 }
 
-/**
- * Whether a dependency is being updated too. A job always counts as being updated. During an update, a service waits
- * only for such dependencies.
- */
+/** Returns the rollout of the service's last change, once the planner has started it. */
+function currentRolloutOf({ state }: World, { id, version, forceUpdateCount }: Service): Rollout | undefined {
+  const rollout = state.rollout.get(id);
+  return rollout?.toVersion === version && rollout.forceUpdateCount === forceUpdateCount ? rollout : undefined;
+}
+
+/** A job has no rollouts, and always counts as being updated. */
 function isBeingUpdated(world: World, service: Service): boolean {
-  if (isJobMode(service.mode)) return true;
-  const rollout = world.state.rollout.get(service.id);
-  if (
-    rollout === undefined ||
-    rollout.toVersion !== service.version ||
-    rollout.forceUpdateCount !== service.forceUpdateCount
-  )
-    return true;
-  return !SETTLED_STATES.has(rollout.state);
+  const rollout = currentRolloutOf(world, service);
+  return rollout === undefined || !SETTLED_STATES.has(rollout.state);
 }
 
 function checkDependency(world: World, target: Service, dependency: Dependency): string | undefined {
@@ -79,7 +104,7 @@ function checkDependency(world: World, target: Service, dependency: Dependency):
   if (version === undefined || target.stopped === true) return undefined;
   const unmetCondition = isJobMode(target.mode)
     ? checkJobDependency(world, target, version, dependency)
-    : checkServiceDependency(world, target, version, dependency);
+    : checkServiceDependency(world, target, dependency);
   // A service waits for an optional dependency that is starting, but not for one that has failed.
   return unmetCondition === undefined || (unmetCondition.hasFailed && !dependency.required)
     ? undefined
@@ -115,23 +140,21 @@ function checkJobDependency(
   return { reason: `its run ${lastRun.number} ${lastRun.state}${detail}`, hasFailed: true };
 }
 
-function checkServiceDependency(
-  world: World,
-  target: Service,
-  version: ServiceVersion,
-  { condition }: Dependency,
-): UnmetCondition | undefined {
+function checkServiceDependency(world: World, target: Service, { condition }: Dependency): UnmetCondition | undefined {
   const { state } = world;
   const replicas = desiredReplicas(target);
   if (replicas === 0) return undefined;
-  const tasks = [...state.task.values()].filter(
-    (task) =>
-      task.serviceId === target.id && task.desired === "running" && isTaskUpToDate(state, target, version, task),
+  const liveTasks = [...state.task.values()].filter(
+    (task) => task.serviceId === target.id && task.desired === "running",
   );
-  const rollout = state.rollout.get(target.id);
-  const isPaused = rollout?.state === "paused" || rollout?.state === "rollback_paused";
+  const tasks = upToDateTasks(state, target).filter(({ desired }) => desired === "running");
+  // Edge nodes may be offline for days, and updates do not wait for them.
+  const isOffline = liveTasks.length > 0 && liveTasks.every(({ nodeId }) => isOfflineEdgeNode(world, nodeId));
+  if (isOffline && condition !== "service_completed_successfully") return undefined;
+  const rollout = currentRolloutOf(world, target);
   const failedTasks = tasks.filter((task) => hasFailed(state.taskStatus.get(task.id)));
-  const isStuck = isPaused || (tasks.length > 0 && failedTasks.length === tasks.length);
+  const isStuck =
+    (rollout !== undefined && isPaused(rollout)) || (tasks.length > 0 && failedTasks.length === tasks.length);
   switch (condition) {
     case "service_started": {
       const hasStarted = (task: Task): boolean =>
@@ -143,12 +166,15 @@ function checkServiceDependency(
         ? undefined
         : { reason: "none of its tasks is healthy yet", hasFailed: isStuck };
     case "service_completed_successfully": {
-      const completedSlots = new Set(
-        tasks.filter((task) => isCompleted(state, task)).map((task) => task.boundNodeId ?? task.slot),
+      const completedTasks = tasks.filter((task) => isCompleted(state, task));
+      const reachableTasks = liveTasks.filter(
+        (task) => !isOnLostNode(world, task) && !isOfflineEdgeNode(world, task.nodeId),
       );
-      const requiredCount = replicas ?? Math.max(1, tasks.length);
-      if (completedSlots.size >= requiredCount) return undefined;
-      return { reason: `${completedSlots.size} of its ${requiredCount} tasks have completed`, hasFailed: isStuck };
+      const completedCount = slotsOf(completedTasks).size;
+      const requiredCount = replicas ?? Math.max(1, slotsOf([...completedTasks, ...reachableTasks]).size);
+      if (completedCount >= requiredCount) return undefined;
+      if (findFailedAttempt(state, target) !== undefined) return { reason: "it has failed", hasFailed: true };
+      return { reason: `${completedCount} of its ${requiredCount} tasks have completed`, hasFailed: isStuck };
     }
   }
 }

@@ -5,7 +5,7 @@ import type { Service, ServiceVersion } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 
 /** Returns the stored runs of a job, oldest first. */
-export function runsOf(world: World, service: Pick<Service, "id">): readonly JobRun[] {
+export function runsOf(world: Pick<World, "state">, service: Pick<Service, "id">): readonly JobRun[] {
   const runs: JobRun[] = [];
   for (const run of world.state.run.values()) if (run.serviceId === service.id) runs.push(run);
   return runs.sort((a, b) => a.number - b.number);

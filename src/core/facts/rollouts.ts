@@ -1,7 +1,7 @@
 // Derives facts about a rollout: its phase, the policy that applies, the rollback target and the outcome of each
 // version. Pure.
 
-import type { Change, Service, ServiceVersion, SupersedeCause } from "../model/records.ts";
+import type { Change, Service, ServiceVersion, SupersedeCause, Task } from "../model/records.ts";
 import type { Rollout, RolloutState } from "../model/rollout.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import {
@@ -100,6 +100,11 @@ export function formatRoundedDuration(ms: number): string {
 /** Looks up a stored version of one service by its number. */
 type VersionLookup = (version: number) => ServiceVersion | undefined;
 
+/** Whether a task of this version has got a node. `tasks` are all tasks of the service. */
+export function hasEverStarted({ version, stable }: ServiceVersion, tasks: readonly Task[]): boolean {
+  return stable || tasks.some(({ specVersion, nodeId }) => specVersion === version && nodeId !== undefined);
+}
+
 /** Whether a rollback has undone this version. davit returns to such a version only if a user asks for it. */
 export function isRejected({ rejectedVersions }: Service, version: ServiceVersion): boolean {
   return rejectedVersions?.includes(version.version) ?? supersedeCauseOf(version) === "rollback";
@@ -159,7 +164,8 @@ export function versionOutcomeChanges(rollout: Rollout, atMs: number, state: Sta
     previousRollout !== undefined &&
     previousRollout.toVersion !== toVersion &&
     (isRollingBack || !hasFinished(previousRollout.state));
-  const hasFailed = isSuperseded && isPausedByFailure(previousRollout);
+  // An update whose dependencies were never met has failed too: a rollback must not start its version.
+  const hasFailed = isSuperseded && (isPausedByFailure(previousRollout) || previousRollout.isBlocked === true);
   const reason = isRollingBack
     ? message
     : `${hasFailed ? "its update failed; " : ""}version ${toVersion} took over from it`;

@@ -3,7 +3,8 @@
 // those inputs may have changed. Each plan has its own view.
 
 import { grantsToReturnTo } from "../confinement/missing-grants.ts";
-import { unmetDependency, findServiceByName } from "../facts/dependencies.ts";
+import { servicesAwaiting } from "../facts/completion.ts";
+import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
 import {
   engineDownCondition,
@@ -14,7 +15,7 @@ import {
 } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
 import { removedVolumeOf } from "../facts/removed-volumes.ts";
-import { lastGoodVersion } from "../facts/rollouts.ts";
+import { hasEverStarted, lastGoodVersion } from "../facts/rollouts.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import {
@@ -372,14 +373,25 @@ export class ClusterView {
       : { reason, waitsFor: "task" };
   }
 
-  /** Returns the wait reason if the service's tasks wait for a dependency. */
-  dependencyWaitReason(snapshot: ServiceSnapshot): Wait | undefined {
+  /** Returns the wait reason if a task of this version waits for a dependency. Versions that ran before do not. */
+  dependencyWaitReason(snapshot: ServiceSnapshot, versionNumber: number): Wait | undefined {
     const reason = this.unmetDependency(snapshot);
-    return reason === undefined ? undefined : { reason, waitsFor: "service" };
+    if (reason === undefined) return undefined;
+    const version = snapshot.versionOf(versionNumber);
+    const tasks = snapshot.tasks.map(({ record }) => record);
+    const isRepair =
+      snapshot.rollout?.fromVersion !== undefined && version !== undefined && hasEverStarted(version, tasks);
+    return isRepair ? undefined : { reason, waitsFor: "service" };
+  }
+
+  /** Whether other services start only after this one has completed. */
+  mustComplete(service: Service): boolean {
+    this.#hasReadClusterState = true;
+    return servicesAwaiting(this.#world.state, service).length > 0;
   }
 
   /** Describes the dependency that the service's current version still waits for, if any. */
-  unmetDependency({ service, version, tasks }: ServiceSnapshot): string | undefined {
+  unmetDependency({ service, version, tasks, rollout }: ServiceSnapshot): string | undefined {
     if (version.spec.dependsOn === undefined) return undefined;
     this.#hasReadClusterState = true;
     // Cached, because this is called for each slot and the result is the same.
@@ -387,7 +399,9 @@ export class ClusterView {
       const records = tasks.map(({ record }) => record);
       this.#unmetDependencies.set(service.id, unmetDependency(this.#world, service, version, records)?.reason);
     }
-    return this.#unmetDependencies.get(service.id);
+    const reason = this.#unmetDependencies.get(service.id);
+    if (reason === undefined || !service.isRollback) return reason;
+    return this.isDue((rollout?.startedAtMs ?? service.updatedAtMs) + MAX_ROLLBACK_WAIT_MS) ? undefined : reason;
   }
 
   /** Returns the number of the last successful run of each named job, by job ID. */

@@ -13,6 +13,7 @@ import {
 } from "../facts/rollouts.ts";
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
+import type { Rollout } from "../model/rollout.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { volumeNames } from "../place/placement-request.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
@@ -193,7 +194,7 @@ function refill(
     boundNodeId,
     waitReason:
       reasonToWait(view, terminating, snapshot.versionOf(version)?.spec.template) ??
-      (version === snapshot.service.version ? view.dependencyWaitReason(snapshot) : undefined),
+      view.dependencyWaitReason(snapshot, version),
   });
 }
 
@@ -249,8 +250,26 @@ function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: E
     const version = needsLastGoodVersion ? view.fallbackVersion(service, rollout)?.version : previousVersion;
     return isStored(version) ? version : service.version;
   }
-  if (phaseOf(rollout) !== "updating" || !isStored(previousVersion)) return service.version;
+  if (phaseOf(rollout) !== "updating") return service.version;
+  if (!isStored(previousVersion)) return versionWhileBlocked(view, snapshot, rollout) ?? service.version;
   return mountsFormerVolume(snapshot, predecessor) ? service.version : previousVersion;
+}
+
+/**
+ * While an update waits for a dependency, returns the old version that serves in the meantime. It fills the slots of
+ * new replicas, and those of a service that was idle.
+ */
+function versionWhileBlocked(view: ClusterView, snapshot: ServiceSnapshot, rollout: Rollout): number | undefined {
+  if (view.unmetDependency(snapshot) === undefined) return undefined;
+  const oldVersion = view.fallbackVersion(snapshot.service, rollout);
+  if (oldVersion?.stable !== true) return undefined;
+  // A newer version that is not stable yet may already have changed the data.
+  if (snapshot.tasks.some(({ isHealthy, record }) => isHealthy && record.specVersion > oldVersion.version))
+    return undefined;
+  const volumes = volumeNames(snapshot.version.spec.template, 1);
+  return volumeNames(oldVersion.spec.template, 1).every((name) => volumes.includes(name))
+    ? oldVersion.version
+    : undefined;
 }
 
 /** Returns the version of a slot's previous task, unless a user has rejected it. */
@@ -296,7 +315,7 @@ function placeOrWait(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot
     predecessor === undefined
       ? reasonToWait(view, slot.terminating, template)
       : view.stopWaitReason(predecessor.record);
-  const waitReason = predecessorWait ?? (task.isCurrent ? view.dependencyWaitReason(snapshot) : undefined);
+  const waitReason = predecessorWait ?? view.dependencyWaitReason(snapshot, record.specVersion);
   if (waitReason !== undefined) return builder.setWaitReason(task, waitReason);
   const blockingTask = findConflictingWriter(slot, task) ?? findOutdatedBlocker(view, snapshot, slot, task);
   if (blockingTask !== undefined)

@@ -257,10 +257,17 @@ describe("depends_on after the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a service is updated immediately if its dependency is unchanged, even if the dependency is unhealthy", () => {
+  test.each([
+    ["service_healthy", { healthy: false }],
+    ["service_started", { state: "starting" }],
+  ] as const)("an update waits for %s even if the dependency is unchanged", (condition, status) => {
     const world = running();
-    world.status(world.live("db")[0]?.id ?? expect.fail(), { healthy: false });
-    deploy(world, "web", "web:2", [dependencyOn("db")]);
+    const { id } = world.live("db")[0] ?? expect.fail();
+    world.status(id, status);
+    deploy(world, "web", "web:2", [dependencyOn("db", { condition })]);
+    world.run(10_000);
+    expect(images(world, "web")).toEqual(["web:1", "web:1"]);
+    world.status(id, { state: "running", healthy: true });
     world.run(10_000);
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);
     expect(world.plan()).toEqual([]);
@@ -281,7 +288,7 @@ describe("depends_on after the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a rollback does not wait for dependencies", () => {
+  test("a rollback does not wait for a dependency that is being updated", () => {
     const world = running();
     deploy(world, "db", "db:2", [], one, { settleMs: 60_000 });
     const web = world.state.service.get("web");

@@ -21,7 +21,7 @@ import {
 import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../image-digests.ts";
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
 import { applySpec, checkPorts, serviceEvent, withoutStoppedFlag } from "../services.ts";
-import { deployUnchangedService } from "../retry-rollout.ts";
+import { completionRetryOf, deployUnchangedService } from "../retry-rollout.ts";
 import { itemsMissingAfterRestore } from "../restore.ts";
 import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
 import { currentVersion, specOf, versionRecord } from "../versions.ts";
@@ -142,7 +142,8 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
   }
   const modeChange = describeModeChange(service.mode, spec.mode);
   const followsDependency = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
-  const force = followsDependency || deploy.isForced === true;
+  const runsAgain = completionRetryOf(state, service) === "run_again" && !needsNewTasks(current, spec, context);
+  const force = followsDependency || runsAgain || deploy.isForced === true;
   const imageDigest = nextImageDigest(current, spec, context, force);
   const isNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
   if (!isNewVersion && modeChange === undefined && !force && service.stopped !== true) return false;
@@ -151,6 +152,7 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
     ...(modeChange === undefined ? [] : [modeChange]),
     ...(followsDependency ? ["restarted together with a service that it depends on"] : []),
+    ...(runsAgain ? ["runs again, because it has not completed"] : []),
     ...(deploy.isForced === true ? ["all tasks replaced (--force)"] : []),
     ...(service.stopped === true ? ["started"] : []),
   ]);

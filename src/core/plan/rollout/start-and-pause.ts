@@ -2,7 +2,7 @@
 // which new tasks run alongside the old ones; rollbacks and forced restarts skip the trial. `service.rolloutRequest`
 // holds the user's requests, and `rollout.handledRequests` counts the requests that were already handled. Pure.
 
-import { runsBothVersions, isPaused, phaseOf } from "../../facts/rollouts.ts";
+import { runsBothVersions, isPaused, isPausedByFailure, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
@@ -69,22 +69,38 @@ export function isPausable({ state, fromVersion }: Rollout): boolean {
 }
 
 /**
- * Pauses or resumes the rollout as a user requested. Returns true if it did, which ends this planner pass for the
- * service.
+ * Pauses or resumes the rollout as a user requested. The failed rollout of a migration also resumes when the migration
+ * completes after all. Returns true if it did one of these, which ends this planner pass for the service.
  */
-export function applyPauseOrResume(builder: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): boolean {
-  const { rolloutRequest: requests } = service;
+export function applyPauseOrResume(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
+  const { rolloutRequest: requests } = snapshot.service;
   if (!isPaused(rollout)) {
     if (requests?.paused !== true || !isPausable(rollout)) return false;
     pause(builder, rollout);
+    return true;
+  }
+  if (
+    isPausedByFailure(rollout) &&
+    haveFailedTasksCompleted(snapshot, rollout) &&
+    builder.view.mustComplete(snapshot.service)
+  ) {
+    resume(builder, rollout, requests?.resumes ?? 0, "resumed: a later attempt has completed");
     return true;
   }
   const shouldResume =
     rollout.paused?.isManual === true
       ? requests?.paused !== true
       : requests?.paused !== true && (requests?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0);
-  if (shouldResume) resume(builder, rollout, requests?.resumes ?? 0);
+  if (shouldResume) resume(builder, rollout, requests?.resumes ?? 0, "resumed by a user");
   return shouldResume;
+}
+
+function haveFailedTasksCompleted({ tasks }: ServiceSnapshot, { failedTaskIds, ignoredFailures }: Rollout): boolean {
+  const ids = failedTaskIds.slice(ignoredFailures);
+  return (
+    ids.length > 0 &&
+    ids.every((id) => tasks.some(({ record, isActive, isCompleted }) => record.id === id && isActive && isCompleted))
+  );
 }
 
 function pause(builder: PlanBuilder, rollout: Rollout): void {
@@ -109,7 +125,7 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
  * Resumes a rollout. The paused time does not count towards its timers. If a failure rather than a user paused the
  * rollout, the failures so far are ignored from now on. `ignoredFailures` stores their number.
  */
-function resume(builder: PlanBuilder, rollout: Rollout, resumeCount: number): void {
+function resume(builder: PlanBuilder, rollout: Rollout, resumeCount: number, message: string): void {
   const { nowMs } = builder.view;
   const { paused, healthySinceMs: _since, progress, ...rest } = rollout;
   const pausedMs = nowMs - (paused?.atMs ?? nowMs);
@@ -121,7 +137,6 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumeCount: number): vo
     rest.promotedAtMs === undefined || paused?.previousState !== "switched"
       ? {}
       : shiftPromotionTime(rest.promotedAtMs, pausedMs);
-  const message = "resumed by a user";
   builder.saveRollout(
     {
       ...rest,

@@ -1,0 +1,215 @@
+// Tests updates and rollbacks of an application that waits for a migration (`service_completed_successfully`).
+
+import { describe, expect, test } from "vitest";
+import { serviceProblem } from "../../../src/api/service-problem.ts";
+import { summarizeService } from "../../../src/api/services.ts";
+import type { ServiceView } from "../../../src/contract/services.ts";
+import { resolveService } from "../../../src/core/commands/resolve.ts";
+import { restartService, rollbackService, scaleService } from "../../../src/core/commands/services.ts";
+import { rollbackStack } from "../../../src/core/commands/stacks/rollback-stack.ts";
+import { stopService } from "../../../src/core/commands/stop-start.ts";
+import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { Dependency, ServiceSpec } from "../../../src/core/model/service-spec.ts";
+import { StackModel } from "../../fakes/stack-model.ts";
+import { serviceOf } from "../../fakes/stacks.ts";
+import { JOB, UNTIL_DONE, UPDATE } from "../../fakes/world-model.ts";
+
+const AS_JOB = { mode: { kind: "replicated-job", completions: 1, concurrency: 1 }, job: JOB } as const;
+const SUCCESS = { state: "complete", exhausted: true, exitCode: 0 } as const;
+const FAILURE = { state: "failed", exhausted: true, exitCode: 1, reason: "exit code 1" } as const;
+const FAILED = { done: true, ok: false };
+const SUCCEEDED = { done: true, ok: true };
+
+function after(name: string, condition: Dependency["condition"]): Pick<ServiceSpec, "dependsOn"> {
+  return { dependsOn: [{ service: `shop_${name}`, condition, required: true, restart: false }] };
+}
+
+function migration(version: number, condition: "none" | "on-failure" = "none"): ServiceSpec {
+  const template = { restart: { ...UNTIL_DONE, condition } };
+  return serviceOf("shop", "migrate", { image: `migrate:${version}`, replicas: 1, template });
+}
+
+function app(version: number): ServiceSpec {
+  const spec = serviceOf("shop", "app", { image: `app:${version}`, replicas: 1 });
+  return { ...spec, ...after("migrate", "service_completed_successfully") };
+}
+
+function report(world: StackModel, name: string, status: Partial<TaskStatus>): void {
+  const [task = expect.fail(`${name} does not run`)] = world.running(world.idOf(name));
+  world.status(task.id, status);
+  world.run(20_000);
+}
+
+/** The status of a task that runs again after failures. */
+function restarted({ nowMs }: StackModel, failures: number): Partial<TaskStatus> {
+  const atMs = Array.from({ length: failures }, () => nowMs);
+  return { attempt: failures + 1, failureHistory: { atMs, cause: "exit", reason: "exit code 1" } };
+}
+
+function problemOf(model: StackModel, name: string): ServiceView["problem"] {
+  const [world, id] = [model.world(), model.idOf(name)];
+  const summary = summarizeService(world, resolveService(world.state, id), model.tasks(id));
+  return serviceProblem(world, model.nowMs, summary, () => expect.fail("no placement is checked"));
+}
+
+function deployed(changes: Partial<ServiceSpec> = {}): StackModel {
+  const world = new StackModel();
+  world.deployStack([{ ...migration(1), ...changes }, app(1)]);
+  report(world, "migrate", SUCCESS);
+  return world;
+}
+
+describe.each([
+  ["service", {}],
+  ["job", AS_JOB],
+])("a migration that is a %s", (_kind, changes) => {
+  const release = (version: number): ServiceSpec[] => [{ ...migration(version), ...changes }, app(version)];
+
+  function updated(result: Partial<TaskStatus>): StackModel {
+    const world = deployed(changes);
+    world.deployStack(release(2));
+    expect(world.images("app")).toEqual(["app:1"]);
+    expect(world.progressOf("migrate").done).toBe(false);
+    report(world, "migrate", result);
+    return world;
+  }
+
+  test("delays each update until it has completed, even an update to an earlier image", () => {
+    const world = updated(SUCCESS);
+    world.deployStack(release(1));
+    expect(world.images("app")).toEqual(["app:2"]);
+    report(world, "migrate", SUCCESS);
+    expect(world.images("app")).toEqual(["app:1"]);
+  });
+
+  test("does not run again if only the application changes", () => {
+    const world = deployed(changes);
+    world.deployStack([{ ...migration(1), ...changes }, app(2)]);
+    expect([world.images("migrate"), world.images("app")]).toEqual([[], ["app:2"]]);
+  });
+
+  test("fails the deployment if it fails, and runs again when the same file is deployed", () => {
+    const world = updated(FAILURE);
+    expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([FAILED, FAILED]);
+    expect(problemOf(world, "app")).toMatchObject({ cause: "dependency", hasFailedUpdate: true });
+    world.deployStack(release(2), 0);
+    world.run(20_000, () => expect(world.progressOf("app").done).toBe(false));
+    expect(world.images("app")).toEqual(["app:1"]);
+    report(world, "migrate", SUCCESS);
+    expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([SUCCEEDED, SUCCEEDED]);
+  });
+
+  test("leaves the old version to replace lost tasks and to fill new replicas after it has failed", () => {
+    const world = updated(FAILURE);
+    world.lose(world.running(world.idOf("app"))[0]?.nodeId ?? expect.fail());
+    world.command(scaleService({ ref: "shop_app", replicas: 2 }));
+    expect(world.images("app")).toEqual(["app:1", "app:1"]);
+  });
+
+  test("does not delay the replacement of a lost task while a restart waits for it", () => {
+    const world = deployed(changes);
+    world.deployStack([{ ...migration(2), ...changes }, app(1)]);
+    world.command(restartService({ ref: "shop_app" }));
+    world.lose(world.running(world.idOf("app"))[0]?.nodeId ?? expect.fail());
+    world.run(20_000);
+    expect(world.images("app")).toEqual(["app:1"]);
+  });
+
+  test("still delays the first start if a second deployment follows its failure", () => {
+    const world = new StackModel();
+    world.deployStack(release(1));
+    report(world, "migrate", FAILURE);
+    world.deployStack(release(2));
+    expect(world.images("app")).toEqual([]);
+    report(world, "migrate", SUCCESS);
+    expect(world.images("app")).toEqual(["app:2"]);
+  });
+
+  test("does not let the update start by being stopped", () => {
+    const world = updated(FAILURE);
+    world.command(stopService({ ref: "shop_migrate" }));
+    expect(world.images("app")).toEqual(["app:1"]);
+  });
+
+  test("does not let the update start by being rolled back, until a deployment asks for that pair", () => {
+    const world = updated(FAILURE);
+    world.command(rollbackService({ ref: "shop_migrate" }));
+    report(world, "migrate", SUCCESS);
+    expect(world.progressOf("app")).toMatchObject(FAILED);
+    world.deployStack([{ ...migration(1), ...changes }, app(2)]);
+    report(world, "migrate", SUCCESS);
+    expect(world.images("app")).toEqual(["app:2"]);
+  });
+
+  test("that failed twice leaves the running version as the target of a rollback", () => {
+    const world = updated(FAILURE);
+    world.deployStack(release(3));
+    report(world, "migrate", FAILURE);
+    world.command(rollbackService({ ref: "shop_app" }));
+    expect(world.images("app")).toEqual(["app:1"]);
+    expect(problemOf(world, "app")).toBeUndefined();
+  });
+
+  test.each<[string, (world: StackModel) => void]>([
+    ["it completes", (world) => report(world, "migrate", SUCCESS)],
+    ["it fails", (world) => report(world, "migrate", FAILURE)],
+    ["the application fails", (world) => report(world, "app", { healthy: false })],
+    ["a minute has passed", (world) => world.run(60_000)],
+  ])("delays the rollback of the stack until %s", (_, endWait) => {
+    const world = updated(SUCCESS);
+    world.command(rollbackStack("shop"));
+    expect(world.images("app")).toEqual(["app:2"]);
+    endWait(world);
+    expect(world.images("app")).toEqual(["app:1"]);
+  });
+
+  test("fails the deployment if its own dependency fails", () => {
+    const world = deployed(changes);
+    const db = (image: string): ServiceSpec => serviceOf("shop", "db", { image });
+    world.deployStack([db("db:1"), ...release(1)]);
+    world.broken.add("db:2");
+    world.deployStack([db("db:2"), { ...migration(2), ...changes, ...after("db", "service_healthy") }, app(2)]);
+    expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([FAILED, FAILED]);
+  });
+});
+
+test("the automatic rollback of a migration does not start the new application", () => {
+  const world = deployed();
+  world.broken.add("migrate:2");
+  world.deployStack([{ ...migration(2), update: { ...UPDATE, failureAction: "rollback" } }, app(2)]);
+  report(world, "migrate", SUCCESS);
+  expect(world.images("app")).toEqual(["app:1"]);
+  expect(world.progressOf("app")).toMatchObject(FAILED);
+});
+
+describe.each([
+  ["within", 4_000],
+  ["after", 20_000],
+])("a migration that fails %s its monitor period and is restarted", (_, failsAfterMs) => {
+  const release = [migration(2, "on-failure"), app(2)];
+
+  function failing(): StackModel {
+    const world = deployed();
+    world.deployStack(release, failsAfterMs);
+    report(world, "migrate", restarted(world, 3));
+    return world;
+  }
+
+  test("is not interrupted by a second deployment, which reports the result of the running attempt", () => {
+    const world = failing();
+    expect(world.progressOf("app")).toMatchObject(FAILED);
+    const tasks = world.running(world.idOf("migrate"));
+    world.deployStack(release);
+    expect(world.running(world.idOf("migrate"))).toEqual(tasks);
+    expect(world.progressOf("app").done).toBe(false);
+    report(world, "migrate", restarted(world, 4));
+    expect(world.progressOf("app")).toMatchObject(FAILED);
+  });
+
+  test("has no problem once it completes", () => {
+    const world = failing();
+    expect(problemOf(world, "migrate")).toBeDefined();
+    report(world, "migrate", SUCCESS);
+    expect([problemOf(world, "migrate"), world.images("app")]).toEqual([undefined, ["app:2"]]);
+  });
+});
