@@ -25,10 +25,16 @@ function formatInGroups(letters: string): string {
   return (letters.match(/.{5}/g) ?? []).join("-");
 }
 
-/** Normalises a recovery key that a user typed. Throws `invalid_input` if it is malformed. */
-export function parseRecoveryKey(input: string): string {
+/** Normalises a recovery key that a user typed. Returns undefined if it is malformed. */
+export function asRecoveryKey(input: string): string | undefined {
   const letters = input.toUpperCase().replaceAll(/[\s-]/g, "").replaceAll("O", "0").replaceAll(/[IL]/g, "1");
-  if (letters.length === KEY_LENGTH && KEY_PATTERN.test(letters)) return formatInGroups(letters);
+  return letters.length === KEY_LENGTH && KEY_PATTERN.test(letters) ? formatInGroups(letters) : undefined;
+}
+
+/** Like `asRecoveryKey`, but throws `invalid_input`. */
+export function parseRecoveryKey(input: string): string {
+  const key = asRecoveryKey(input);
+  if (key !== undefined) return key;
   throw new DavitError(
     "invalid_input",
     "this is not a recovery key: a recovery key has five groups of five letters and digits",
@@ -41,6 +47,14 @@ export function parseRecoveryKey(input: string): string {
 /** Returns a short fingerprint that identifies the key without revealing it. */
 export function recoveryKeyId(key: string): string {
   return createHash("sha256").update(`davit recovery key id ${key}`).digest("hex").slice(0, 8);
+}
+
+/**
+ * Returns the password with which the key opens a volume's backups. Nodes get this password. It reveals neither the key
+ * nor the password of another volume. The manual has the formula, so it must never change.
+ */
+export function recoveryPassword(key: string, volume: string): string {
+  return createHash("sha256").update(`davit backup ${volume} ${key}`).digest("hex");
 }
 
 /** Returns a state backup file: one JSON header line, followed by the encrypted backup. */

@@ -30,6 +30,8 @@ export const volumeBackupSchema = z
     hasShrunk: optional(z.literal(true)),
     /** Set if davit holds back the setting `keep`, because backups may have data that the volume lacks. */
     hasProtectedBackups: optional(z.literal(true)),
+    /** Set if the backups have the default password, and the recovery key does not open them yet. */
+    lacksRecoveryPassword: optional(z.literal(true)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),
     /** When the next backup is due. Absent without a schedule. */

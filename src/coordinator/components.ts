@@ -189,6 +189,7 @@ export function createComponents(input: ComponentsInput) {
     coordinator,
     agentAuth,
     binaryFor: agentBinaryFor,
+    recoveryKey: recoveryKey.text,
     decrypt: decryptValue,
   });
   const { context } = coordinator;

@@ -94,6 +94,7 @@ type HostOperationsInput = SshConnections &
     readonly clock: Clock;
     readonly random: Random;
     readonly defaultBackupPassword: Uint8Array;
+    readonly recoveryKey: string;
     readonly log: Log;
     readonly coordinator: Coordinator;
     readonly agentAuth: AgentAuth;
@@ -248,10 +249,11 @@ function deletionClients(
 function backupInputOf(
   input: HostOperationsInput,
 ): Omit<VolumeBackupControllerInput, "slots" | "restic" | "onRestoreEnded"> {
-  const { defaultBackupPassword, decrypt, encryptSecret } = input;
+  const { defaultBackupPassword, recoveryKey, decrypt, encryptSecret } = input;
   return {
     commandContext: commandContextFactory(input),
     decrypt,
+    recoveryKey,
     newPassword: (name) => encryptSecret(name, defaultBackupPassword),
   };
 }

@@ -6,6 +6,7 @@ import {
   newRecoveryKey,
   decryptStateBackup,
   parseRecoveryKey,
+  recoveryPassword,
   encryptStateBackup,
 } from "../../src/auth/recovery-key.ts";
 import type { StateBackupHeader } from "../../src/core/model/state-backup.ts";
@@ -51,4 +52,10 @@ describe("the recovery key", () => {
       "another recovery key",
     );
   });
+});
+
+test("the recovery key's password for backups differs between volumes, and never changes between releases", () => {
+  const passwordOf = (volume: string): string => recoveryPassword("AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", volume);
+  expect(passwordOf("shop_data")).toBe("c080ffd9463acf0223c099bad2a3b18cf4ac7252dbfe9a53beb66318106185a3");
+  expect(passwordOf("blog_data")).not.toBe(passwordOf("shop_data"));
 });

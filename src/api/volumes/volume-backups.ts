@@ -5,6 +5,7 @@ import type * as contract from "../../contract/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
+import { lacksRecoveryPassword } from "../../core/commands/volumes/backup-secrets.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
 import { describeBackupFailure } from "../../core/commands/volumes/earlier-backups-advice.ts";
@@ -261,6 +262,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(warnings.length === 0 ? {} : { warnings }),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
+    ...(record && lacksRecoveryPassword(record) && { lacksRecoveryPassword: true as const }),
     ...lastBackupFields(newerBackup?.repository === repository ? (newerBackup ?? lastBackup) : lastBackup),
     ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: toIsoTime(dueTimes.backup.atMs) }),
     ...(lastVerification === undefined ? {} : { verifiedAt: toIsoTime(lastVerification.atMs) }),

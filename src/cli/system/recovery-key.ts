@@ -12,7 +12,7 @@ export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliConte
   docs: {
     brief: "print the key that decrypts the coordinator's state backups on the nodes",
     fullDescription:
-      "The coordinator sends encrypted backups of its state to all nodes. This key decrypts them, even if the coordinator is lost: davit up --restore-from user@node. Keep it outside of the cluster. Anyone with this key and root access to one node controls the cluster. Only the key goes to standard output; the backups are listed on standard error.",
+      "The coordinator sends encrypted backups of its state to all nodes. This key decrypts them, even if the coordinator is lost: davit up --restore-from user@node. It also opens the backups of volumes in a new cluster. Keep it outside of the cluster. Anyone with this key and root access to one node controls the cluster. Only the key goes to standard output; the backups are listed on standard error.",
   },
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {

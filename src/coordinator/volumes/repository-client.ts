@@ -46,6 +46,8 @@ export type BackupTarget = {
   readonly sftpNode?: Node | undefined;
   /** Environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
+  /** True if a volume of this cluster has the password in its settings, or has made backups with it. */
+  readonly isPasswordInUse?: boolean;
   /** The last backup that davit has made. `otherRepository` is set if it went to another repository than this one. */
   readonly lastBackup?:
     | (Pick<LastBackup, "snapshot" | "atMs" | "seenSnapshots" | "mayBeOutdated"> & {

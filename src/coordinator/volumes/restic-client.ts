@@ -15,6 +15,7 @@ import {
   suggestsDataLoss,
   isSameSnapshot,
   isWrongPassword,
+  NO_REPOSITORY_PATTERN,
   WRONG_PASSWORD_ADVICE,
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -30,7 +31,7 @@ import type {
   VerifyResult,
 } from "../../core/protocol/backup-calls.ts";
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
-import { cleanSecrets, legacyPassword } from "./restic-secrets.ts";
+import { cleanSecrets, legacyPassword, passwordsOf } from "./restic-secrets.ts";
 
 /**
  * Maximum number of snapshots whose size is measured per listing. Each measurement takes a second or more, so the rest
@@ -54,8 +55,8 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly keepsAllUntilMs?: number | undefined;
   /** Is asked right before old snapshots are removed. A restore may have been requested during the backup. */
   readonly isRestorePending?: () => boolean;
-  /** A password, in Base64, that must open the repository too. */
-  readonly secondPassword?: string | undefined;
+  /** Passwords, in Base64, that must open the repository too, because its own can be lost with the cluster. */
+  readonly recoveryPasswords?: readonly string[];
 };
 
 export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> & {
@@ -67,8 +68,8 @@ export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"
   readonly foreignSnapshot?: Snapshot;
   /** Set if a failed or interrupted backup may have data that the volume has lost. No backup was removed then. */
   readonly largerSnapshot?: Snapshot;
-  /** Set if the request's `secondPassword` opens the repository. */
-  readonly hasSecondPassword?: true;
+  /** Set if the request's `recoveryPasswords` open the repository. */
+  readonly hasRecoveryPassword?: true;
 };
 
 export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
@@ -117,12 +118,16 @@ export function createResticClient(client: RepositoryClient): ResticClient {
         .init((await openRepository(client, target)).target, await client.newestCommonFormat(nodes))
         .catch(rethrowWithAdvice);
     },
-    backUp: async (target, { secondPassword, ...options }) => {
+    backUp: async (target, { recoveryPasswords = [], ...options }) => {
       const risk = await client.unsafeFolderReason(target);
       const repository = await openRepository(client, target);
+      // This comes first, because a backup that fails can leave a snapshot too.
+      const failure = await addPasswords(client, repository, recoveryPasswords).catch(reasonOf);
       const created = await backUp(repository, options);
-      const outcome =
-        secondPassword === undefined ? created : await withSecondPassword(client, repository, secondPassword, created);
+      const outcome: BackupOutcome =
+        failure === undefined
+          ? { ...created, hasRecoveryPassword: true }
+          : { ...created, notes: [...created.notes, `the recovery key does not open this backup: ${failure}`] };
       return risk === undefined
         ? outcome
         : { ...outcome, warnings: [...outcome.warnings, `choose another repository: ${risk}`] };
@@ -146,47 +151,51 @@ export function createResticClient(client: RepositoryClient): ResticClient {
   };
 }
 
-/**
- * Adds a password to the repository, unless that password already works. A failure only adds a note to the outcome, and
- * the next backup tries again.
- */
-async function withSecondPassword(
+/** Adds those of the passwords to the repository that do not open it yet. */
+async function addPasswords(
   client: RepositoryClient,
   { target, run }: Repository,
-  password: string,
-  outcome: BackupOutcome,
-): Promise<BackupOutcome> {
+  passwords: readonly string[],
+): Promise<undefined> {
+  for (const password of passwords)
+    if (!(await opensWith(client, target, password))) await run("addPassword", { password });
+}
+
+function withPassword(target: BackupTarget, password: string): BackupTarget {
+  return { ...target, secrets: { ...target.secrets, RESTIC_PASSWORD: password } };
+}
+
+/** Rejects if the repository cannot be read for another reason than the password. */
+async function opensWith(client: RepositoryClient, target: BackupTarget, password: string): Promise<boolean> {
   try {
-    await client
-      .run({ ...target, secrets: { ...target.secrets, RESTIC_PASSWORD: password } }, "listSnapshots", {})
-      .catch((error: unknown) => {
-        if (!isWrongPassword(reasonOf(error))) throw error;
-        return run("addPassword", { password });
-      });
-    return { ...outcome, hasSecondPassword: true };
+    await client.run(withPassword(target, password), "listSnapshots", {});
+    return true;
   } catch (error) {
-    const note = `the repository did not get the password that a restored coordinator can derive: ${reasonOf(error)}`;
-    return { ...outcome, notes: [...outcome.notes, note] };
+    if (isWrongPassword(reasonOf(error))) return false;
+    throw error;
   }
 }
 
-/**
- * Opens a repository. First tries the password without any carriage return or byte order mark. Falls back to the
- * password with these characters, because davit 0.2.0 did not strip them when it created repositories.
- */
+/** Opens a repository with the first of the target's passwords that works, or else with the last one. */
 async function openRepository(client: RepositoryClient, target: BackupTarget): Promise<Repository> {
-  const secrets = cleanSecrets(target.secrets);
+  const cleaned = { ...target, secrets: cleanSecrets(target.secrets) };
+  const { candidates, forNewRepository } = passwordsOf(target);
+  const open = (password: string): Repository => {
+    const isLegacy =
+      password === legacyPassword(target.secrets) && password !== (cleaned.secrets["RESTIC_PASSWORD"] ?? "");
+    const note =
+      "the repository's password includes the carriage return or byte order mark from the secret that holds the password";
+    return repositoryWithLockRetry(client, withPassword(cleaned, password), isLegacy ? [note] : []);
+  };
   await client.installRestic(target.node);
-  const repository = repositoryWithLockRetry(client, { ...target, secrets }, []);
-  const fallbackPassword = legacyPassword(target.secrets);
-  if (fallbackPassword === (secrets["RESTIC_PASSWORD"] ?? "")) return repository;
-  const failure = await repository.run("listSnapshots", {}).then(() => "", reasonOf);
-  if (!isWrongPassword(failure)) return repository;
-  const note =
-    "the repository's password includes the carriage return or byte order mark from the secret that holds the password";
-  return repositoryWithLockRetry(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: fallbackPassword } }, [
-    note,
-  ]);
+  try {
+    for (const password of candidates.slice(0, -1))
+      if (await opensWith(client, cleaned, password)) return open(password);
+  } catch (error) {
+    if (NO_REPOSITORY_PATTERN.test(reasonOf(error))) return open(forNewRepository);
+    throw error;
+  }
+  return open(candidates.at(-1) ?? forNewRepository);
 }
 
 /**

@@ -2,6 +2,8 @@
 // safely be interrupted and repeated, so it continues after a coordinator restart. A `readiness` holds either the
 // reason why a run cannot proceed, or the volume, node and repository to use.
 
+import { recoveryPassword } from "../../auth/recovery-key.ts";
+import { volumesUsingSecret } from "../../core/commands/secret-users.ts";
 import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import { claimRepository, checkForeignBackups, ownsRepository } from "../../core/commands/volumes/backup-ownership.ts";
@@ -97,6 +99,7 @@ export type VolumeBackupControllerInput = {
   readonly commandContext: () => CommandContext;
   readonly restic: ResticClient;
   readonly decrypt: (encrypted: string) => string;
+  readonly recoveryKey: string;
   /** Returns the default password, encrypted, as a secret with this name. */
   readonly newPassword: (name: string) => SecretValue;
   /** Called when a node has stopped writing a backup to a staging volume, even if the restore was cancelled meanwhile. */
@@ -298,7 +301,7 @@ export class VolumeBackupController extends Controller {
     const existingBytes =
       existingSnapshots && (existingSnapshots.length === 0 ? 0 : (existingSnapshots.at(-1)?.bytes ?? Infinity));
     const previous = previousBackupOf(record, existingSnapshots);
-    const hasSecondPassword = existingSnapshots === undefined && lastBackup?.hasSecondPassword === true;
+    const hasRecoveryPassword = existingSnapshots === undefined && lastBackup?.hasRecoveryPassword === true;
     const retention = { ...volume.backup?.keep };
     const isRetentionPaused = record.isRetentionUnconfirmed === true && run.isForced !== true;
     const hasRetention = Object.keys(retention).length > 0;
@@ -308,7 +311,7 @@ export class VolumeBackupController extends Controller {
       repository: target.repositoryAsWritten,
       retentionPolicy: isRetentionPaused ? {} : retention,
       ...limits,
-      secondPassword: hasSecondPassword ? undefined : this.#secondPasswordFor(volume, target),
+      recoveryPasswords: hasRecoveryPassword ? [] : this.#recoveryPasswordsFor(volume, target),
       keepsAllUntilMs: keptBefore?.untilMs,
       isRestorePending: () => isRestorePendingFrom(queue.state, volume, clock.nowMs()),
       previousAtMs: lastBackup?.atMs,
@@ -331,21 +334,20 @@ export class VolumeBackupController extends Controller {
       ...(isDataLossSuspected && hasRetention ? ["data_loss" as const] : []),
       ...(isRetentionPaused ? ["unconfirmed" as const] : []),
     ];
-    const protection = { keptBackups, lastBackupBeforeDataLoss, ...(hasSecondPassword && { hasSecondPassword }) };
+    const protection = { keptBackups, lastBackupBeforeDataLoss };
     const details = { origin, usedSettings, description, retentionPauses };
     await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, ...details }));
   }
 
   /**
-   * Returns a second password to add to the repository if its own password was generated at random, and so could be
-   * lost. The second password is the default password, which a restored coordinator can derive again.
+   * Returns the passwords that every repository gets besides its own. One is derived from the recovery key. If its own
+   * was generated at random, the other is the default password, which a restored coordinator can derive again.
    */
-  #secondPasswordFor(volume: Volume, { secrets, hasOldAgent }: Target): string | undefined {
-    const { decrypt, newPassword } = this.#input;
-    const derived = decrypt(newPassword(PASSWORD_SECRET).sealed);
-    return hasOldAgent !== true && isRandomPassword(volume, secrets["RESTIC_PASSWORD"] ?? "", derived)
-      ? derived
-      : undefined;
+  #recoveryPasswordsFor(volume: Volume, { secrets }: Target): readonly string[] {
+    const { decrypt, newPassword, recoveryKey } = this.#input;
+    const defaultPassword = decrypt(newPassword(PASSWORD_SECRET).sealed);
+    const isRandom = isRandomPassword(volume, secrets["RESTIC_PASSWORD"] ?? "", defaultPassword);
+    return [btoa(recoveryPassword(recoveryKey, volume.name)), ...(isRandom ? [defaultPassword] : [])];
   }
 
   /** Generates the default password if needed. Creates the repository unless the volume's last backup used it. */
@@ -472,6 +474,7 @@ export class VolumeBackupController extends Controller {
       failedBackups: failedBackupsOf(state, source.volume),
       hasOldAgent: outdatedNodeOf(state, location) !== undefined,
       isUntrusted: source.password !== PASSWORD_SECRET && (repository.kind === "s3" || repository.kind === "sftp"),
+      isPasswordInUse: volumesUsingSecret(state, source.password).length > 0,
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
     };
   }

@@ -231,4 +231,4 @@ export function isWrongPassword(message: string): boolean {
 }
 
 export const WRONG_PASSWORD_ADVICE =
-  "Keep the repository: its backups need the password that it was made with. Put that into a secret and name it in x-davit.backup.password, or choose another repository. If an earlier cluster has generated the password, as before a take-over, restore that cluster: see davit help backup";
+  "Keep the repository: its backups need the password that it was made with, or the recovery key of the cluster that made them. Put that into a secret and name it in x-davit.backup.password or with --password-secret, or choose another repository. See davit help volume-backups";

@@ -174,8 +174,8 @@ export type VolumeBackup = {
     readonly isOriginAssumed?: true;
     /** Set if the node in `origin` has saved a note about this snapshot next to the volume's data. */
     readonly isNotedOnNode?: true;
-    /** Set if two passwords open the repository: a random one from davit 0.2.0, and the derived default password. */
-    readonly hasSecondPassword?: true;
+    /** Set if the cluster's recovery key opens the repository. */
+    readonly hasRecoveryPassword?: true;
   };
   /**
    * Set after a restore of the coordinator if a node has reported a backup that is newer than `lastBackup`. The next

@@ -25,6 +25,7 @@ export function volumeBackupProblems(volume: VolumeView, ageMsOf: AgeMsOf): read
   return [
     skippedBackupProblem(volume, ageMsOf),
     pendingRestoreProblem(volume, ageMsOf),
+    recoveryKeyProblem(volume),
     ...backupSettingsProblems(volume),
     ...backupProblems(volume),
   ].filter((details) => details !== undefined);
@@ -52,6 +53,17 @@ function pendingRestoreProblem({ name, backup }: VolumeView, ageMsOf: AgeMsOf): 
     summary: "has an unfinished restore, which will replace its data",
     reason: run.message ?? "the backup has not arrived yet",
     remedy: `davit continues by itself, and makes no backups of the volume meanwhile. To cancel the restore, run davit volume restore ${name} --cancel.`,
+  };
+}
+
+function recoveryKeyProblem({ name, backup }: VolumeView): ProblemDetails | undefined {
+  if (backup?.lacksRecoveryPassword !== true || backup.repository === undefined) return undefined;
+  return {
+    kind: "volume_backup_lacks_key",
+    severity: "warning",
+    summary: "has backups that the recovery key does not open yet",
+    reason: "they need the secret volume_backup_password, which is lost with the last host unless you have a copy",
+    remedy: `Run davit volume backup ${name}. From then on the recovery key opens all its backups in ${backup.repository}.`,
   };
 }
 

@@ -57,9 +57,8 @@ function RepositoryField(): VNode {
         <input name="repository" required placeholder="NODE:/srv/backups" autocapitalize="off" spellcheck={false} />
       </label>
       <p class="dim">
-        Name a folder of another node, so that the backups survive the loss of this one. They are encrypted with the
-        secret volume_backup_password; to know that password, create the secret first. Schedules, SFTP and S3 are set
-        under x-davit.backup in the Compose file.
+        Name a folder of another node, so that the backups survive the loss of this one. They are encrypted, and the
+        cluster's recovery key opens them. Schedules, SFTP and S3 are set under x-davit.backup in the Compose file.
       </p>
     </>
   );

@@ -4,6 +4,7 @@
 import { readdirSync, realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
+import { recoveryPassword } from "../../../src/auth/recovery-key.ts";
 import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
 import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
 import { type BackupTarget, createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
@@ -49,6 +50,7 @@ cd ${host.root}
 [ $1 != version ] || { echo "restic $(cat version) compiled with go1.19"; exit; }
 shift 5; [ $1 != -o ] || shift 2
 for last; do :; done
+echo "$RESTIC_PASSWORD" >>tried
 [ $1 != init ] || [ -e password ] || printf %s "$RESTIC_PASSWORD" >password
 [ ! -e password ] || printf %s "$RESTIC_PASSWORD" | cmp -s - password || printf %s "$RESTIC_PASSWORD" | cmp -s - password2 || { echo "Fatal: wrong password or no key found" >&2; exit 1; }
 case $1 in
@@ -234,11 +236,41 @@ test("a backup adds a second password to the repository once, and that password 
   const withPassword = (password: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(password) } });
   await expect(restic.listSnapshots(withPassword("derived"))).rejects.toThrow("wrong password");
   for (let count = 0; count < 2; count++)
-    await restic.backUp(withPassword("random"), { ...OPTIONS, secondPassword: btoa("derived") });
+    await restic.backUp(withPassword("random"), { ...OPTIONS, recoveryPasswords: [btoa("derived")] });
   expect([(await restic.listSnapshots(withPassword("derived"))).length, host.sh("cat keys").trim()]).toEqual([
     2,
     "added",
   ]);
+});
+
+const RECOVERY_KEY = "AAAAA-BBBBB-CCCCC-DDDDD-00001";
+const withSecret = (text: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(text) } });
+
+test.each([`${RECOVERY_KEY}\r\n`, "aaaaabbbbbcccccdddddooool"])(
+  "the recovery key opens even a first backup that has failed, and the node does not get the key (typed as %j)",
+  async (typed) => {
+    host.sh("printf own >password; echo unreadable >errors");
+    const recoveryPasswords = [btoa(recoveryPassword(RECOVERY_KEY, "data"))];
+    await expect(restic.backUp(withSecret("own"), { ...OPTIONS, recoveryPasswords })).rejects.toThrow("cannot read");
+    expect(await restic.listSnapshots(withSecret(typed))).toHaveLength(1);
+    expect(host.sh("cat tried")).not.toMatch(/aaaaa/i);
+  },
+);
+
+test("a node does not get a recovery key that does not open the repository", async () => {
+  host.sh("printf own >password");
+  await expect(restic.listSnapshots(withSecret(RECOVERY_KEY))).rejects.toThrow("wrong password");
+  expect(host.sh("cat tried")).not.toContain(RECOVERY_KEY);
+});
+
+test.each([
+  [RECOVERY_KEY, true],
+  ["horse-apple-tiger-lemon-chair", false],
+  ["aB3dE5gH7jK9mN1pQ3sT5vW7x", false],
+])("a repository still opens with a password that resembles a recovery key: %s", async (password, isPasswordInUse) => {
+  host.sh(`printf ${password} >password`);
+  await restic.backUp({ ...withSecret(password), isPasswordInUse }, OPTIONS);
+  expect(host.sh("ls repo")).not.toBe("");
 });
 
 test("a backup removes no old backups if too few of the volume's files are unchanged since the previous backup", async () => {
@@ -762,7 +794,7 @@ test.each([
 
 test("the error for a wrong password names the ways out", async () => {
   host.sh("printf earlier >password");
-  const advice = /wrong password.*Keep the repository.*take-over/s;
+  const advice = /wrong password.*Keep the repository.*recovery key/s;
   await expect(restic.listSnapshots(place)).rejects.toThrow(advice);
   await expect(backUp()).rejects.toThrow(advice);
 });

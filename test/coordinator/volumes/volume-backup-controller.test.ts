@@ -37,6 +37,7 @@ class Scenario {
   readonly clock = new FakeClock();
   readonly done: string[] = [];
   readonly passwords = new Set<string | undefined>();
+  readonly addedPasswords: string[] = [];
   /** The folders in which a repository exists, and what the last restore has read. */
   readonly repositories = new Set<string>();
   readonly snapshots: Snapshot[] = [];
@@ -79,6 +80,7 @@ class Scenario {
       commandContext: () => commandContext(this.clock.nowMs()),
       decrypt: (encrypted) => decrypt(KEY, encrypted),
       onRestoreEnded: () => undefined,
+      recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
       newPassword: (name) => createSecretEncrypter(KEY)(name, new Uint8Array(randomBytes(8))),
       restic: {
         requireInstalled: () => Promise.reject(new Error("restic is not installed")),
@@ -93,7 +95,7 @@ class Scenario {
             minBytesForRetention,
             minUnchangedFiles = 0,
             keepsAllUntilMs,
-            secondPassword,
+            recoveryPasswords = [],
             readsAllFiles,
             isRestorePending,
           },
@@ -105,7 +107,7 @@ class Scenario {
           this.keptIds = this.snapshots
             .filter(({ atMs }) => atMs <= (keepsAllUntilMs ?? -Infinity))
             .map(({ id }) => id);
-          if (secondPassword !== undefined) this.done.push("add password");
+          this.addedPasswords.push(...recoveryPasswords);
           this.hasAppliedRetention =
             this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
@@ -115,7 +117,7 @@ class Scenario {
             snapshot: this.snapshots.at(-1)?.id ?? "",
             bytes: this.volumeBytes,
             ...this.fileCounts,
-            ...(secondPassword === undefined ? {} : { hasSecondPassword: true }),
+            hasRecoveryPassword: true,
             ...(this.foreignSnapshot && { foreignSnapshot: this.foreignSnapshot }),
             ...(this.largerSnapshot && { largerSnapshot: this.largerSnapshot }),
             addedBytes: 5,
@@ -522,16 +524,16 @@ test("backups count as protected from the moment of a restore until the user let
 });
 
 test.each([
-  ["ab".repeat(32), ["add password", "backup", "backup"]],
-  ["chosen by a user", ["backup", "backup"]],
+  ["ab".repeat(32), 2],
+  ["chosen by a user", 1],
 ])(
-  "a backup repository gets the password derived from the cluster's key only if davit 0.2.0 generated the repository's password (%s)",
-  async (text, done) => {
+  "a backup repository gets the recovery key's password once, and the default password only if davit 0.2.0 generated the repository's password (%s)",
+  async (text, added) => {
     const story = new Scenario([]);
     const value = createSecretEncrypter(KEY)(PASSWORD_SECRET, Buffer.from(text));
     story.shop.run((state, context) => ensureDefaultPassword(state, value, context));
     for (let count = 0; count < 2; count++) await story.backUp();
-    expect(story.done).toEqual(done);
+    expect(story.addedPasswords).toHaveLength(added);
   },
 );
 

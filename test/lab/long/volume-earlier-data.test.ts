@@ -69,8 +69,8 @@ test("the backup of another cluster in the same repository is neither removed no
   );
 }, 900_000);
 
-test("a backup repository with a random password gets a second key, which uses the password that davit derives", async () => {
-  expect(await lab.on("n1", "ls /srv/backups/old_data/keys | wc -l")).toBe("2");
+test("a backup repository with a random password gets keys for the default password and for the recovery key", async () => {
+  expect(await lab.on("n1", "ls /srv/backups/old_data/keys | wc -l")).toBe("3");
 });
 
 test("a backup has what a program wrote through a memory map during and after the backup before", async () => {

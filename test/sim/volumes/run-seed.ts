@@ -105,6 +105,7 @@ class VolumeRun {
       const { all, stagingCleanup } = createVolumeControllers(context, this.#clients, {
         commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
         decrypt: (encrypted) => encrypted,
+        recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
         newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
       });
       this.#clients.stagingCleanup = stagingCleanup;

@@ -131,7 +131,14 @@ export class SimVolumeClients implements VolumeClients {
           snapshots.filter((kept) => !forgotten.includes(kept)),
         );
         for (const old of forgotten) this.#checks.snapshotForgotten(sourceVolumeName, old, snapshot);
-        return { snapshot: snapshot.id, bytes: writes.length, addedBytes: 0, warnings: [], notes: [] };
+        return {
+          snapshot: snapshot.id,
+          bytes: writes.length,
+          addedBytes: 0,
+          warnings: [],
+          notes: [],
+          hasRecoveryPassword: true,
+        };
       }),
     listSnapshots: ({ node, sourceVolumeName }) =>
       this.#call(node, undefined, () =>

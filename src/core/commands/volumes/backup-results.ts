@@ -57,7 +57,7 @@ export type CompletedBackup = FinishedRun & {
   readonly lastBackupBeforeDataLoss?: SnapshotSize | undefined;
   readonly keptBackups?: KeptBackups | undefined;
   readonly origin?: DataOrigin;
-  readonly hasSecondPassword?: true;
+  readonly hasRecoveryPassword?: true;
   readonly earlierSnapshots?: readonly string[];
   readonly seenSnapshots?: readonly string[];
   readonly files?: number;
@@ -128,7 +128,7 @@ function lastBackupOf(
     files,
     unchangedFiles = Infinity,
     origin,
-    hasSecondPassword,
+    hasRecoveryPassword,
     earlierSnapshots,
     seenSnapshots,
     warnings = [],
@@ -146,7 +146,7 @@ function lastBackupOf(
     ...(origin && { origin }),
     ...(earlierSnapshots && { isNotedOnNode: true }),
     ...(seenSnapshots && { seenSnapshots }),
-    ...(hasSecondPassword && { hasSecondPassword }),
+    ...(hasRecoveryPassword && { hasRecoveryPassword }),
     ...(warnings.length === 0 ? {} : { warnings }),
     ...(retentionPauses.length === 0 ? {} : { retentionPauses }),
   };

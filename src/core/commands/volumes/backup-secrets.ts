@@ -50,6 +50,13 @@ export function isRandomPassword(volume: Volume, password: string, derivedPasswo
   );
 }
 
+/** Whether the backups may have only a password that davit has generated, and that is lost with the cluster. */
+export function lacksRecoveryPassword({ usedSettings, lastBackup }: VolumeBackup): boolean {
+  return (
+    usedSettings?.password === PASSWORD_SECRET && lastBackup !== undefined && lastBackup.hasRecoveryPassword !== true
+  );
+}
+
 /** Returns the name of the secret that holds the password of a volume's repository. */
 function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
   return backup?.password ?? PASSWORD_SECRET;
@@ -87,7 +94,7 @@ export function backupSecrets(
       if (value !== undefined) return [variable, decrypt(value.sealed)];
       const advice =
         name === PASSWORD_SECRET
-          ? `davit volume backup ${volume.name} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give their password to davit secret create ${name}, or restore that cluster: see davit help backup`
+          ? `davit volume backup ${volume.name} generates it, for the first backup and after a restore of the coordinator. For the backups of an earlier cluster, give its recovery key or their password to davit secret create ${name}`
           : `Create it: davit secret create ${name}`;
       throw new DavitError(
         "not_found",
