@@ -173,11 +173,11 @@ function backupLines({ state }: World): readonly string[] {
       "gauge",
       "1 if the last backup or trial restore failed or is overdue, or if backups cannot work",
     ),
-    ...backups.map(({ volume, failures, obstacles, run }) =>
+    ...backups.map(({ volume, failures, obstacles, missing, run }) =>
       sampleLine(
         "davit_volume_backup_failed",
         { volume },
-        (failures ?? obstacles) !== undefined || run?.isOverdue === true ? 1 : 0,
+        (failures ?? obstacles ?? missing) !== undefined || run?.isOverdue === true ? 1 : 0,
       ),
     ),
   ];

@@ -8,6 +8,15 @@ import type { Infer } from "./infer.ts";
 
 export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 
+const missingBackupCauseSchema = z.enum([
+  "repository_gone",
+  "snapshot_gone",
+  "node_removed",
+  "node_rejoined",
+  "unreadable",
+]);
+export type MissingBackupCause = Infer<typeof missingBackupCauseSchema>;
+
 export const volumeBackupSchema = z
   .object({
     /** The repository that stores the backups. Absent if none is set yet. */
@@ -17,6 +26,11 @@ export const volumeBackupSchema = z
      * if there is no backup.
      */
     lastAt: optional(timestamp),
+    /**
+     * Set if the last backup that davit made is gone from this repository, or may be. `lastAt` is then that of the newest
+     * backup that is known to be left.
+     */
+    missing: optional(z.object({ cause: missingBackupCauseSchema, repository: text })),
     /** Set if the volume's data has been replaced since the last backup, as by an import, a restore or a promotion. */
     isOfEarlierData: optional(z.literal(true)),
     snapshot: optional(text),
@@ -113,7 +127,8 @@ export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
       node: optional(shortText),
       force: optional(
         z.boolean().openapi({
-          description: "back up even if the volume is empty, or if it is new and its repository has older backups",
+          description:
+            "back up even if the volume is empty, if it is new and its repository has older backups, or if its repository is gone",
         }),
       ),
     })

@@ -83,6 +83,7 @@ const clusterProblemSchema = z
     problemVariant("volume_deletion_failed", {}),
     problemVariant("volume_backup_blocked", {}),
     problemVariant("volume_backup_degraded", {}),
+    problemVariant("volume_backup_missing", {}),
     problemVariant("volume_backup_lacks_key", {}),
     problemVariant("volume_backup_failed", { operation: backupOperationSchema }),
     problemVariant("volume_backup_overdue", { operation: backupOperationSchema }),

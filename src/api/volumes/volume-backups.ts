@@ -5,6 +5,7 @@ import type * as contract from "../../contract/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
+import { missingBackupCause } from "../../core/commands/volumes/backup-presence.ts";
 import { lacksRecoveryPassword } from "../../core/commands/volumes/backup-secrets.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
@@ -37,7 +38,7 @@ import {
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
-import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
+import type { BackupRun, BackupSource, Snapshot, VolumeBackup } from "../../core/model/volume-backup.ts";
 import type { State, World } from "../../core/model/world.ts";
 import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../bind.ts";
@@ -236,7 +237,7 @@ function snapshotView({ atMs, volumeId: _volumeId, ...rest }: Snapshot): Snapsho
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;
-  const { lastBackup, lastVerification, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
+  const { lastBackup, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
   const failures = Object.entries(failuresByKind).map(([kind, failure]) => {
     const cause = optionalField("cause", backupFailureCauseOf(failure));
     return {
@@ -262,12 +263,26 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(warnings.length === 0 ? {} : { warnings }),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
-    ...(record && lacksRecoveryPassword(record) && { lacksRecoveryPassword: true as const }),
-    ...lastBackupFields(newerBackup?.repository === repository ? (newerBackup ?? lastBackup) : lastBackup),
+    ...(record && existingBackupFields(state, record, repository)),
     ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: toIsoTime(dueTimes.backup.atMs) }),
-    ...(lastVerification === undefined ? {} : { verifiedAt: toIsoTime(lastVerification.atMs) }),
     ...(run === undefined ? {} : { run: runView(run) }),
     ...(failures.length === 0 ? {} : { failures }),
+  };
+}
+
+/** Describes the last backup only while there is reason to believe that it exists. */
+function existingBackupFields(state: State, record: VolumeBackup, repository: string | undefined): VolumeBackupView {
+  const { lastBackup, newerBackup, lastVerification, usedSettings } = record;
+  const cause = missingBackupCause(state, record);
+  if (cause !== undefined) {
+    const { absence } = lastBackup ?? {};
+    const left = cause === "snapshot_gone" && absence?.kind === cause ? absence.newestLeft : undefined;
+    return { missing: { cause, repository: usedSettings?.repository ?? "" }, ...lastBackupFields(left) };
+  }
+  return {
+    ...lastBackupFields(newerBackup?.repository === repository ? (newerBackup ?? lastBackup) : lastBackup),
+    ...(lacksRecoveryPassword(record) && { lacksRecoveryPassword: true as const }),
+    ...(lastVerification && { verifiedAt: toIsoTime(lastVerification.atMs) }),
   };
 }
 

@@ -117,7 +117,8 @@ export async function findIdleData(context: CliContext, { name }: NodeView): Pro
   const volumes = await client("GET /v1/volumes");
   return {
     withBackups: volumes.filter(
-      ({ backup }) => backup?.lastAt !== undefined && backup.repository?.startsWith(`${name}:`) === true,
+      ({ backup }) =>
+        (backup?.lastAt ?? backup?.missing) !== undefined && backup?.repository?.startsWith(`${name}:`) === true,
     ),
     unused: volumes.filter(
       ({ nodes, tiedTo = nodes, services = [], replaced }) =>

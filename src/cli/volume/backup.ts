@@ -7,6 +7,7 @@ import type { VolumeView } from "../../contract/volumes.ts";
 import { EARLIER_DATA_NOTE, restoreDataWarnings } from "../../core/facts/restore-warnings.ts";
 import {
   DAMAGE_ADVICE,
+  describeMissingBackup,
   isUnresolvedFailure,
   indicatesRepositoryDamage,
   isRepositoryMissing,
@@ -135,7 +136,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       force: {
         kind: "boolean",
         brief:
-          "back up even an empty volume, or a new volume whose repository has older backups; the 'keep' setting may then delete the older backups",
+          "back up even an empty volume, a new volume whose repository has older backups, or to a repository that is gone; the 'keep' setting may then delete the older backups",
         default: false,
       },
       ...BACKUP_WAIT_FLAGS,
@@ -359,7 +360,7 @@ export const volumeSnapshots = buildCommand<
     }
     const volumes =
       ref === undefined
-        ? (await client("GET /v1/volumes")).filter(({ backup }) => backup?.lastAt !== undefined)
+        ? (await client("GET /v1/volumes")).filter(({ backup }) => (backup?.lastAt ?? backup?.missing) !== undefined)
         : [await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`snapshots ${ref}`))];
     const snapshots: NamedSnapshot[] = [];
     const errors: DavitError[] = [];
@@ -457,14 +458,22 @@ async function waitForRun(
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
   if (failure === undefined && !hasSucceeded(requested, backup)) throw endedEarlyError(requested.run?.kind, ref);
   if (failure === undefined) return true;
-  // A restore may have read another repository than the volume's.
-  const advice = failureAdvice(failure.message, failure.kind === "restore" ? undefined : backup.repository);
+  const advice = failureAdvice(failure, ref, backup.repository);
   throw new DavitError("storage_failed", `${failure.kind} of ${ref}: ${failure.message}`, advice);
 }
 
-function failureAdvice(message: string, repository: string | undefined): { readonly hint?: string } {
+function failureAdvice(
+  { kind, message }: NonNullable<VolumeBackupView["failures"]>[number],
+  volume: string,
+  repository: string | undefined,
+): { readonly hint?: string } {
   if (indicatesRepositoryDamage(message)) return { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` };
-  return isRepositoryMissing(message) ? { hint: missingRepositoryHint(repository) } : {};
+  if (!isRepositoryMissing(message)) return {};
+  // A restore may have read another repository than the volume's.
+  if (kind === "restore") return { hint: missingRepositoryHint() };
+  return {
+    hint: `${missingRepositoryHint(repository)}. To start again without them: davit volume backup ${volume} --force`,
+  };
 }
 
 /** Whether a later request for a backup has taken the place of the requested backup, so that its result counts for both. */
@@ -490,6 +499,8 @@ export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
   const { lastAt, failures = [], obstacles: [obstacle] = [], warnings: [warning] = [], run } = backup;
   const failure = failures.find((candidate) => isUnresolvedFailure(candidate, backup));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
+  if (backup.missing !== undefined)
+    return `${lastAt === undefined ? "none" : age}, ${describeMissingBackup(backup.missing)}`;
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next backup is waiting"}`;
   if (obstacle !== undefined) return `${age}, cannot work: ${truncate(obstacle, MAX_MESSAGE_COLUMNS)}`;
   if (failure !== undefined) return `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;

@@ -8,6 +8,12 @@ import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import { claimRepository, checkForeignBackups, ownsRepository } from "../../core/commands/volumes/backup-ownership.ts";
 import {
+  isLossReported,
+  isListingDue,
+  type ListingAttempt,
+  recordListing,
+} from "../../core/commands/volumes/backup-presence.ts";
+import {
   repositoryAccess,
   backupSecrets,
   checkKeysAreNotEmpty,
@@ -110,6 +116,8 @@ export class VolumeBackupController extends Controller {
   readonly #input: VolumeBackupControllerInput;
   /** The restores that a node is working on. Each is aborted when its run is cancelled or replaced. */
   readonly #restores = new Map<VolumeId, { readonly runId: string; readonly abort: AbortController }>();
+  /** When each volume's last backup was last looked for. Only a changed result is stored. */
+  readonly #listings = new Map<VolumeId, ListingAttempt>();
 
   constructor(context: ControllerContext, input: VolumeBackupControllerInput) {
     super(context, { name: "volume-backups", wakeOn: "any change", retryMs: MIN_DELAY_MS });
@@ -125,6 +133,7 @@ export class VolumeBackupController extends Controller {
       if (queue.state.volumeBackup.get(id)?.run?.id !== runId) abort.abort(new Error("the restore was cancelled"));
     this.#startRuns();
     this.#startChecks(nowMs);
+    this.#startListings(nowMs);
     return Math.max(MIN_DELAY_MS, Math.min(CHECK_INTERVAL_MS, nextDueMs(queue.state, nowMs) - nowMs));
   }
 
@@ -139,7 +148,7 @@ export class VolumeBackupController extends Controller {
     const readiness = repositoryReadiness(worldOf(queue.state), backupRecordOf(queue.state, volumeId), nodeId, "read");
     if (readiness.kind !== "proceed") throw unreadableError(readiness);
     if (!mayInstall) await restic.requireInstalled(readiness.node);
-    return await restic.listSnapshots(await this.#findTargetToRead(readiness), { withSizes: true });
+    return await this.#listAndRecord(volumeId, await this.#findTargetToRead(readiness), { withSizes: true });
   }
 
   /** Like `listSnapshots`, but takes the location of the backups, so the volume does not need to exist. */
@@ -234,6 +243,54 @@ export class VolumeBackupController extends Controller {
         ...(hasEarlierBackups && { hasEarlierBackups }),
       }),
     );
+  }
+
+  /** Looks whether the last backups still exist: one volume of a stack at a time, so no stack's server delays another. */
+  #startListings(nowMs: number): void {
+    const { queue, worldOf } = this.context;
+    const { state } = queue;
+    for (const id of this.#listings.keys()) if (!state.volumeBackup.has(id)) this.#listings.delete(id);
+    for (const record of state.volumeBackup.values()) {
+      const { id, usedSettings } = record;
+      const [volume, [nodeId]] = [state.volume.get(id), dataNodesOf(state.volumePin.get(id))];
+      if (volume === undefined || nodeId === undefined || usedSettings === undefined) continue;
+      const location = checkRepositoryReachable(worldOf(state), nodeId, usedSettings.repository);
+      if (location.kind !== "proceed" || !isListingDue(record, location, this.#listings.get(id), nowMs)) continue;
+      const readiness = { ...location, volume: { ...volume, backup: usedSettings } };
+      const slots = slotsOfBackup(state, readiness);
+      if (this.#input.slots.findFull(slots) !== undefined) continue;
+      const list = async (): Promise<undefined> => {
+        this.#listings.set(id, { atMs: nowMs, repositoryNodeId: location.repositoryNode?.id });
+        await this.#listAndRecord(id, this.#targetOf(readiness), { withSizes: false });
+      };
+      // A failed listing is a result like any other, and `isListingDue` decides when it is repeated.
+      this.jobs.run(`${volume.stack ?? ""} listing`, () =>
+        this.#input.slots.during(slots, list).catch(() => undefined),
+      );
+    }
+  }
+
+  /** Lists the snapshots, and records whether the last backup is among them if it should be. */
+  async #listAndRecord(
+    id: VolumeId,
+    target: Target,
+    options: { readonly withSizes: boolean },
+  ): Promise<readonly Snapshot[]> {
+    const { queue, clock } = this.context;
+    const record = backupRecordOf(queue.state, id);
+    const listing = this.#input.restic.listSnapshots(target, options);
+    const result = await listing.then(
+      (snapshots) => ({ snapshots }),
+      (error: unknown) => ({ error: reasonOf(error) }),
+    );
+    const attempt = { atMs: clock.nowMs(), repositoryNodeId: target.repositoryNode?.id };
+    // Another node than the volume's may lack a mounted share, or the way to a server.
+    const isConclusive =
+      target.repository.kind === "node" || dataNodesOf(queue.state.volumePin.get(id)).includes(target.node.id);
+    if (!this.isStopped && isConclusive && target.repositoryAsWritten === record.usedSettings?.repository)
+      // The user gets the list even if the coordinator's disk is full.
+      await queue.commit(recordListing(record, attempt, result)).catch(() => undefined);
+    return await listing;
   }
 
   async #attemptRun(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
@@ -335,8 +392,11 @@ export class VolumeBackupController extends Controller {
       ...(isRetentionPaused ? ["unconfirmed" as const] : []),
     ];
     const protection = { keptBackups, lastBackupBeforeDataLoss };
-    const details = { origin, usedSettings, description, retentionPauses };
+    const startsAgain = isLossReported(record) && existingSnapshots?.length === 0;
+    const repositoryNodeId = target.repositoryNode?.id;
+    const details = { origin, usedSettings, description, retentionPauses, startsAgain, repositoryNodeId };
     await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, ...details }));
+    this.#listings.delete(volume.id);
   }
 
   /**
@@ -350,8 +410,12 @@ export class VolumeBackupController extends Controller {
     return [btoa(recoveryPassword(recoveryKey, volume.name)), ...(isRandom ? [defaultPassword] : [])];
   }
 
-  /** Generates the default password if needed. Creates the repository unless the volume's last backup used it. */
-  async #prepareRepository({ usedSettings, run }: VolumeBackup, readiness: ReadyBackup): Promise<Target> {
+  /**
+   * Generates the default password if needed, and creates the repository. The one of the last backup may be on a disk that
+   * is not mounted, so it is created again only if the user has been told that it is gone, and forces the backup.
+   */
+  async #prepareRepository(record: VolumeBackup, readiness: ReadyBackup): Promise<Target> {
+    const { usedSettings, run } = record;
     const { queue } = this.context;
     const { restic, commandContext, newPassword } = this.#input;
     if (readiness.volume.backup?.password === undefined) {
@@ -359,7 +423,8 @@ export class VolumeBackupController extends Controller {
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
     const target = this.#targetOf(readiness);
-    if (usedSettings?.repository === target.repositoryAsWritten) return target;
+    const mayStartAgain = run?.isForced === true && isLossReported(record);
+    if (usedSettings?.repository === target.repositoryAsWritten && !mayStartAgain) return target;
     if (run?.isForced !== true) await this.#checkOtherBackupsExist(readiness, target.repositoryAsWritten);
     await restic.createRepository(target, nodesAroundTasks(queue.state, [{ nodeId: readiness.node.id }]));
     return target;
@@ -393,13 +458,14 @@ export class VolumeBackupController extends Controller {
   /**
    * Claims a repository before the volume's first backup to it. Rejects with `conflict` if the repository holds backups
    * of another volume with the same name. Returns the repository's complete backups, or undefined if the repository was
-   * already claimed.
+   * already claimed and still has the last backup.
    */
   async #claimRepository({ id, name }: Volume, target: Target): Promise<readonly Snapshot[] | undefined> {
     const { queue } = this.context;
     const { repositoryAsWritten: repository } = target;
     const record = backupRecordOf(queue.state, id);
-    if (record.usedSettings?.repository === repository && ownsRepository(record, repository)) return undefined;
+    if (record.usedSettings?.repository === repository && ownsRepository(record, repository) && !isLossReported(record))
+      return undefined;
     const snapshots = await this.#input.restic.listSnapshots(target, { withSizes: true });
     const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = checkForeignBackups(record, { volume: name, repository }, complete);

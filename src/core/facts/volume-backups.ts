@@ -1,6 +1,7 @@
 // Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
 // damaged, and which failures still need attention. Pure.
 
+import type { VolumeBackupView } from "../../contract/backups.ts";
 import { minUnchangedFilesOf } from "../model/data-history.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -52,6 +53,18 @@ export function isRepositoryMissing(resticError: string): boolean {
 /** restic's own error names the node that ran it and an internal address, but not the repository as the user knows it. */
 export function missingRepositoryHint(repository = "the repository"): string {
   return `${repository} does not have this volume's backups. Check the path and the volume's name, and that the disk is mounted`;
+}
+
+export function describeMissingBackup({ cause, repository }: NonNullable<VolumeBackupView["missing"]>): string {
+  return {
+    repository_gone: repository.startsWith("/")
+      ? `its backups are not in ${repository} on its present node`
+      : `its backups are gone from ${repository}`,
+    snapshot_gone: `its last backup is gone from ${repository}`,
+    node_removed: `its backups were in ${repository}, and that node was removed`,
+    node_rejoined: `${repository} has not been read since its node joined again`,
+    unreadable: `${repository} has been unreadable for more than a day`,
+  }[cause];
 }
 
 /** After a failed restore, the user has this long to remove the cause and try again. */

@@ -133,6 +133,15 @@ export type BackupNote = { readonly repository: string; readonly snapshot: strin
 /** See `lastBackupBeforeDataLoss` and `isRetentionUnconfirmed`. */
 export type RetentionPause = "data_loss" | "unconfirmed";
 
+/**
+ * What a listing has found in place of the last backup. `isLasting` is set once the repository has been unreadable for so
+ * long that the backup no longer counts.
+ */
+export type BackupAbsence =
+  | { readonly kind: "repository_gone" }
+  | { readonly kind: "snapshot_gone"; readonly newestLeft?: { readonly snapshot: string; readonly atMs: number } }
+  | { readonly kind: "unreadable"; readonly sinceMs: number; readonly isLasting?: true };
+
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
   readonly id: VolumeId;
@@ -140,7 +149,7 @@ export type VolumeBackup = {
   readonly repository?: string;
   /**
    * The settings with which the existing backups were made: the repository, and the secret that holds its password.
-   * After this field is set, davit expects the repository to exist and does not create it again.
+   * After this field is set, davit expects the repository to exist, and only a forced backup creates it again.
    */
   readonly usedSettings?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
@@ -176,6 +185,9 @@ export type VolumeBackup = {
     readonly isNotedOnNode?: true;
     /** Set if the cluster's recovery key opens the repository. */
     readonly hasRecoveryPassword?: true;
+    /** For a repository on a node: the node that had its name when the repository was last read. */
+    readonly repositoryNodeId?: NodeId;
+    readonly absence?: BackupAbsence;
   };
   /**
    * Set after a restore of the coordinator if a node has reported a backup that is newer than `lastBackup`. The next

@@ -6,6 +6,7 @@ import type { VolumeView } from "../../contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 import {
   DAMAGE_ADVICE,
+  describeMissingBackup,
   isUnresolvedFailure,
   indicatesRepositoryDamage,
   isRepositoryMissing,
@@ -25,6 +26,7 @@ export function volumeBackupProblems(volume: VolumeView, ageMsOf: AgeMsOf): read
   return [
     skippedBackupProblem(volume, ageMsOf),
     pendingRestoreProblem(volume, ageMsOf),
+    missingBackupProblem(volume),
     recoveryKeyProblem(volume),
     ...backupSettingsProblems(volume),
     ...backupProblems(volume),
@@ -56,6 +58,31 @@ function pendingRestoreProblem({ name, backup }: VolumeView, ageMsOf: AgeMsOf): 
   };
 }
 
+/** A user who has ended the volume's backups may delete them. */
+function missingBackupProblem({ name, backup }: VolumeView): ProblemDetails | undefined {
+  if (backup?.missing === undefined || backup.repository === undefined) return undefined;
+  const { missing, repository, lastAt } = backup;
+  const backUp = `Run davit volume backup ${name}.`;
+  const read = `To read the repository now, run davit volume snapshots ${name}.`;
+  const remedies = {
+    repository_gone: `If their disk is only not mounted, mount it. Otherwise start again with davit volume backup ${name} --force.`,
+    snapshot_gone: backUp,
+    node_removed: `Add the host or a new one with davit node add --name ${repository.split(":")[0]} USER@HOST, or choose another repository.`,
+    node_rejoined: read,
+    unreadable: read,
+  };
+  // A folder that is not shared stays on the node that the volume has left.
+  const isGone = ["repository_gone", "snapshot_gone"].includes(missing.cause) && !missing.repository.startsWith("/");
+  const loss = lastAt === undefined ? "has no backup left" : "has lost its last backup";
+  return {
+    kind: "volume_backup_missing",
+    severity: "warning",
+    summary: isGone ? loss : "may have no backup left",
+    reason: describeMissingBackup(missing),
+    remedy: repository === missing.repository ? remedies[missing.cause] : backUp,
+  };
+}
+
 function recoveryKeyProblem({ name, backup }: VolumeView): ProblemDetails | undefined {
   if (backup?.lacksRecoveryPassword !== true || backup.repository === undefined) return undefined;
   return {
@@ -72,8 +99,6 @@ type BackupFailure = NonNullable<VolumeBackupView["failures"]>[number];
 function backupRemedy(name: string, { kind: operation, message, cause }: BackupFailure): string {
   if (indicatesRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
   if (cause === "refused") return "The existing backups are unchanged. Choose one of these ways.";
-  if (operation === "backup" && isRepositoryMissing(message))
-    return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
   if (cause === "data_deleted")
     return "Remove the cause and repeat davit volume restore, before you start the volume's services.";
   if (operation === "restore")
@@ -94,7 +119,10 @@ function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemD
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const failures = backup?.failures?.filter((failure) => isUnresolvedFailure(failure, backup)) ?? [];
+  const isReportedAsMissing = ({ kind, message }: BackupFailure): boolean =>
+    kind !== "restore" && backup?.missing?.cause === "repository_gone" && isRepositoryMissing(message);
+  const failures =
+    backup?.failures?.filter((failure) => isUnresolvedFailure(failure, backup) && !isReportedAsMissing(failure)) ?? [];
   const failureProblems = failures.map((failure): ProblemDetails => ({
     kind: "volume_backup_failed",
     severity: "warning",

@@ -37,6 +37,7 @@ export function backupStatus({ backup, transfer }: VolumeView): Status {
   if (backup === undefined) return ["quiet", "no backups"];
   const { run, obstacles, failures, warnings, lastAt } = backup;
   if (run !== undefined) return run.isOverdue === true ? ["warn", "overdue"] : ["busy", RUNNING_LABELS[run.kind]];
+  if (backup.missing !== undefined) return ["bad", "last backup missing"];
   if (obstacles !== undefined) return ["bad", "cannot be backed up"];
   const failure = failures?.find((candidate) => isUnresolvedFailure(candidate, backup));
   if (failure !== undefined) return ["bad", `${OPERATION_NOUNS[failure.kind]} failed`];

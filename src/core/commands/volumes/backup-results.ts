@@ -11,7 +11,7 @@ import {
 } from "../../facts/volume-backups.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
-import type { VolumeId } from "../../model/ids.ts";
+import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { EventDraft, Volume } from "../../model/records.ts";
 import type {
   BackupRun,
@@ -57,6 +57,9 @@ export type CompletedBackup = FinishedRun & {
   readonly lastBackupBeforeDataLoss?: SnapshotSize | undefined;
   readonly keptBackups?: KeptBackups | undefined;
   readonly origin?: DataOrigin;
+  readonly repositoryNodeId?: NodeId | undefined;
+  /** Set if the repository had lost all backups before this one. */
+  readonly startsAgain?: boolean;
   readonly hasRecoveryPassword?: true;
   readonly earlierSnapshots?: readonly string[];
   readonly seenSnapshots?: readonly string[];
@@ -91,8 +94,10 @@ export function recordBackup(backup: CompletedBackup): Update {
     } = withoutRun(backupRecordOf(state, id), runId, "backup");
     const { run } = backupRecordOf(state, id);
     const isForced = run?.id === runId && run.isForced === true;
-    const before =
-      rest.usedSettings?.repository === usedSettings.repository ? rest : withoutRepositoryDamageFailures(rest);
+    const { lastVerification: _verified, lastFailures: _failures, ...withoutResults } = rest;
+    const current = backup.startsAgain === true ? withoutResults : rest;
+    const before: VolumeBackup =
+      rest.usedSettings?.repository === usedSettings.repository ? current : withoutRepositoryDamageFailures(current);
     const record = {
       ...before,
       ...(repositoryCheck && { repositoryCheck: { settingsKey: repositoryCheck.settingsKey, atMs: nowMs } }),
@@ -128,6 +133,7 @@ function lastBackupOf(
     files,
     unchangedFiles = Infinity,
     origin,
+    repositoryNodeId,
     hasRecoveryPassword,
     earlierSnapshots,
     seenSnapshots,
@@ -144,6 +150,7 @@ function lastBackupOf(
     ...(files === undefined ? {} : { files }),
     ...(isRewritten && { isRewritten }),
     ...(origin && { origin }),
+    ...(repositoryNodeId && { repositoryNodeId }),
     ...(earlierSnapshots && { isNotedOnNode: true }),
     ...(seenSnapshots && { seenSnapshots }),
     ...(hasRecoveryPassword && { hasRecoveryPassword }),

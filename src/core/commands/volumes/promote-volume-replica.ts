@@ -25,6 +25,7 @@ import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { unfinishedSyncAdvice } from "../../problems/data-advice.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { isLastBackupGone } from "./backup-presence.ts";
 import { ChangeSet } from "../change-set.ts";
 import { endRestore } from "./end-restores.ts";
 import { putPin, repin, withDataGivenUp } from "./node-data.ts";
@@ -244,7 +245,8 @@ function backupNewerThan(
   record: VolumeBackup | undefined,
   promotedAtMs: number,
 ): VolumePin["skippedBackup"] {
-  const backup = record?.newerBackup ?? record?.lastBackup;
+  const backup =
+    record === undefined || isLastBackupGone(record) ? undefined : (record.newerBackup ?? record.lastBackup);
   if (backup === undefined || backup.atMs <= snapshotAtMs) return undefined;
   return { snapshot: backup.snapshot, newerByMs: backup.atMs - snapshotAtMs, promotedAtMs };
 }

@@ -21,7 +21,7 @@ import { volumeEvent } from "./backup-results.ts";
  * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep
  * failing.
  */
-const RECHECK_INTERVAL_MS = 900_000;
+export const RECHECK_INTERVAL_MS = 900_000;
 
 /**
  * Returns a key that changes whenever an input of the check changes. Returns undefined if the volume has no backup
