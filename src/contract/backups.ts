@@ -48,6 +48,8 @@ export const volumeBackupSchema = z
     lacksRecoveryPassword: optional(z.literal(true)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),
+    /** What to do about `obstacles`, or else about `warnings`. Absent if it is to remove the cause and back up again. */
+    remedy: optional(text),
     /** When the next backup is due. Absent without a schedule. */
     nextAt: optional(timestamp),
     /** When a test restore last succeeded. Absent if none has. */
@@ -76,6 +78,8 @@ export const volumeBackupSchema = z
           message: text,
           /** `refused`: the volume is new or empty. `data_deleted`: a failed restore may have deleted its data. */
           cause: optional(z.enum(["refused", "data_deleted"])),
+          /** What to do. Absent if it is to remove the cause and try again. */
+          remedy: optional(text),
         }),
       ),
     ),

@@ -133,9 +133,10 @@ type ComponentsInput = Awaited<ReturnType<typeof loadState>> & {
 };
 
 /** Returns the dependencies that both the API and the host operations need. */
-function sharedDependencies({ adapters, options, secretKey, blobs }: ComponentsInput): Adapters &
+function sharedDependencies({ adapters, options, secretKey, recoveryKey, blobs }: ComponentsInput): Adapters &
   Pick<BackendInput, "hasDnsHook" | "encrypt" | "encryptSecret" | "blobs"> & {
     readonly defaultBackupPassword: Uint8Array;
+    readonly recoveryKey: string;
   } {
   return {
     ...adapters,
@@ -143,6 +144,7 @@ function sharedDependencies({ adapters, options, secretKey, blobs }: ComponentsI
     hasDnsHook: options.acme.dnsHook !== undefined,
     encryptSecret: createSecretEncrypter(secretKey),
     defaultBackupPassword: deriveBackupPassword(secretKey),
+    recoveryKey: recoveryKey.text,
     blobs,
   };
 }
@@ -189,7 +191,6 @@ export function createComponents(input: ComponentsInput) {
     coordinator,
     agentAuth,
     binaryFor: agentBinaryFor,
-    recoveryKey: recoveryKey.text,
     decrypt: decryptValue,
   });
   const { context } = coordinator;

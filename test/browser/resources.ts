@@ -51,7 +51,16 @@ export async function finishBackup(serving: Serving, snapshot: string): Promise<
   const snapshots = [...backend.snapshotsOf("shop_data"), { id: snapshot, atMs: run.nowMs, bytes }];
   backend.snapshotsOf = () => snapshots;
   const usedSettings = { repository: "n2:/srv/backups", password: "volume_backup_password" };
-  await backend.mutate(recordBackup({ ...run, usedSettings, snapshot, bytes, description: "1 MiB of 5 MiB were new" }));
+  await backend.mutate(
+    recordBackup({
+      ...run,
+      usedSettings,
+      snapshot,
+      bytes,
+      hasRecoveryPassword: true,
+      description: "1 MiB of 5 MiB were new",
+    }),
+  );
   backend.run(1_000);
 }
 

@@ -210,7 +210,10 @@ test("when a volume's backup repository no longer exists, the reported problem s
   const failures = [
     { kind: "backup", at: day(0), message: "Fatal: unable to open config file: file does not exist" },
   ] as const;
-  expect(problemsIn({ volumes: [{ ...VOLUME, backup: { failures } }] })[0]?.remedy).toContain("name another path");
+  const missing = { cause: "repository_gone", repository: "n2:/b" } as const;
+  expect(problemsIn({ volumes: [{ ...VOLUME, backup: { repository: "n2:/b", missing, failures } }] })).toMatchObject([
+    { remedy: expect.stringContaining("davit volume backup data --force") },
+  ]);
 });
 
 test("a node gets a warning when its container runtime fails, unless the service caused the failure or a later task runs on that node", () => {

@@ -6,6 +6,7 @@ import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../
 import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
 import { missingBackupCause } from "../../core/commands/volumes/backup-presence.ts";
+import { failureRemedy, obstacleRemedy, warningRemedy } from "../../core/commands/volumes/backup-remedies.ts";
 import { lacksRecoveryPassword } from "../../core/commands/volumes/backup-secrets.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
@@ -245,6 +246,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
       at: toIsoTime(failure.atMs),
       message: describeBackupFailure(state, volume, failure),
       ...cause,
+      ...optionalField("remedy", failureRemedy(state, volume, failure)),
     };
   });
   const obstacles = [...backupSettingsErrors(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
@@ -261,6 +263,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(lastBackup === undefined || isOfCurrentData ? {} : { isOfEarlierData: true as const }),
     ...(obstacles.length === 0 ? {} : { obstacles }),
     ...(warnings.length === 0 ? {} : { warnings }),
+    ...optionalField("remedy", (obstacles.length > 0 ? obstacleRemedy : warningRemedy)(state, volume)),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
     ...(record && existingBackupFields(state, record, repository)),

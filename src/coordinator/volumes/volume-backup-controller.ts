@@ -231,6 +231,8 @@ export class VolumeBackupController extends Controller {
       const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
       failure = checkForeignBackups(record, { volume: volume.name, repository }, complete);
       hasEarlierBackups = failure !== undefined;
+      // The password has opened these backups, and the restore that davit advises needs it.
+      if (hasEarlierBackups) await this.#storeDefaultPassword(volume);
     } catch (error) {
       failure = listingFailure(record, repository, reasonOf(error));
     }
@@ -410,6 +412,13 @@ export class VolumeBackupController extends Controller {
     return [btoa(recoveryPassword(recoveryKey, volume.name)), ...(isRandom ? [defaultPassword] : [])];
   }
 
+  async #storeDefaultPassword({ backup }: Volume): Promise<void> {
+    const { commandContext, newPassword } = this.#input;
+    if (backup?.password !== undefined) return;
+    const value = newPassword(PASSWORD_SECRET);
+    await this.context.queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
+  }
+
   /**
    * Generates the default password if needed, and creates the repository. The one of the last backup may be on a disk that
    * is not mounted, so it is created again only if the user has been told that it is gone, and forces the backup.
@@ -417,11 +426,8 @@ export class VolumeBackupController extends Controller {
   async #prepareRepository(record: VolumeBackup, readiness: ReadyBackup): Promise<Target> {
     const { usedSettings, run } = record;
     const { queue } = this.context;
-    const { restic, commandContext, newPassword } = this.#input;
-    if (readiness.volume.backup?.password === undefined) {
-      const value = newPassword(PASSWORD_SECRET);
-      await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
-    }
+    const { restic } = this.#input;
+    await this.#storeDefaultPassword(readiness.volume);
     const target = this.#targetOf(readiness);
     const mayStartAgain = run?.isForced === true && isLossReported(record);
     if (usedSettings?.repository === target.repositoryAsWritten && !mayStartAgain) return target;

@@ -112,11 +112,18 @@ function withFilteredFailures(record: VolumeBackup, filter: TextFilter): VolumeB
   return {
     ...record,
     ...(run && { run: filter(run) }),
-    ...(lastFailures && { lastFailures: filter(lastFailures) }),
+    ...(lastFailures && { lastFailures: filter(withoutRestoreSource(lastFailures)) }),
     ...(repositoryCheck && {
       repositoryCheck: { ...filter(repositoryCheck), settingsKey: repositoryCheck.settingsKey },
     }),
   };
+}
+
+/** Only an admin can repeat a restore with `--from`, which may name the repository and secrets of another stack. */
+function withoutRestoreSource(failures: NonNullable<VolumeBackup["lastFailures"]>): typeof failures {
+  if (failures.restore?.restore?.source === undefined) return failures;
+  const { restore: _request, ...restore } = failures.restore;
+  return { ...failures, restore };
 }
 
 /**

@@ -15,10 +15,9 @@ const VOLATILE_PATH_PATTERN = /^\/(run(?!\/(media|mount)\/)|var\/run|dev|proc|sy
 export function backupSettingsErrors(state: State, volume: Volume): readonly string[] {
   const { backup } = volume;
   if (backup === undefined) return [];
-  const secretNames = new Set([...state.secret.values()].map(({ name }) => name));
-  const missingSecrets = [...new Set([backup.password, backup.sshKey, ...Object.values(backup.secretEnv ?? {})])]
-    .filter((name) => name !== undefined && !secretNames.has(name))
-    .map((name) => `the secret ${name} does not exist: create it with davit secret create ${name}`);
+  const missingSecrets = missingBackupSecrets(state, volume).map(
+    (name) => `the secret ${name} does not exist: create it with davit secret create ${name}`,
+  );
   const uncopyable = uncopyableReason(volume);
   const nodeCount = dataNodesOf(state.volumePin.get(volume.id)).length;
   return [
@@ -30,6 +29,12 @@ export function backupSettingsErrors(state: State, volume: Volume): readonly str
       ? [`it has separate data on each of ${nodeCount} nodes: use x-davit.per_replica instead of a global service`]
       : []),
   ];
+}
+
+export function missingBackupSecrets(state: State, { backup }: Volume): readonly string[] {
+  const existing = new Set([...state.secret.values()].map(({ name }) => name));
+  const needed = new Set([backup?.password, backup?.sshKey, ...Object.values(backup?.secretEnv ?? {})]);
+  return [...needed].filter((name) => name !== undefined).filter((name) => !existing.has(name));
 }
 
 /** Warns if the volume's backups are on a removed node, because the user may be about to wipe that host. */

@@ -67,6 +67,10 @@ export function describeMissingBackup({ cause, repository }: NonNullable<VolumeB
   }[cause];
 }
 
+export function addRepositoryNodeRemedy(node: string): string {
+  return `Add a host with davit node add --name ${node} root@HOST, or choose another repository.`;
+}
+
 /** After a failed restore, the user has this long to remove the cause and try again. */
 const RESTORE_RETRY_MS = 86_400_000;
 

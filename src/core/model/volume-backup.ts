@@ -68,13 +68,15 @@ export type BackupRun = {
   readonly wasReportedOverdue?: true;
 };
 
+export type RestoreRequest = Pick<BackupRun, "snapshot" | "nodeId" | "source">;
+
 /** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
 export type NextScheduledRun = { readonly schedule: string; readonly atMs?: number };
 
 /**
  * The error of a failed operation. `madeNoSnapshot` is set for a backup that failed before it wrote to the repository.
  */
-type RunFailure = {
+export type RunFailure = {
   readonly atMs: number;
   readonly message: string;
   /** Earlier releases omit it, so read it with `backupFailureCauseOf`. */
@@ -82,6 +84,8 @@ type RunFailure = {
   /** Set if the cause is that the repository has the backups of an earlier volume. Earlier releases omit it. */
   readonly hasEarlierBackups?: true;
   readonly madeNoSnapshot?: true;
+  /** For a restore: what was asked for. Earlier releases omit it. */
+  readonly restore?: RestoreRequest;
 };
 
 export type BackupFailureText = Pick<RunFailure, "message" | "hasEarlierBackups">;

@@ -5,6 +5,7 @@ import type { VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 import {
+  addRepositoryNodeRemedy,
   DAMAGE_ADVICE,
   describeMissingBackup,
   isUnresolvedFailure,
@@ -67,7 +68,7 @@ function missingBackupProblem({ name, backup }: VolumeView): ProblemDetails | un
   const remedies = {
     repository_gone: `If their disk is only not mounted, mount it. Otherwise start again with davit volume backup ${name} --force.`,
     snapshot_gone: backUp,
-    node_removed: `Add the host or a new one with davit node add --name ${repository.split(":")[0]} USER@HOST, or choose another repository.`,
+    node_removed: addRepositoryNodeRemedy(repository.split(":")[0] ?? ""),
     node_rejoined: read,
     unreadable: read,
   };
@@ -96,26 +97,30 @@ function recoveryKeyProblem({ name, backup }: VolumeView): ProblemDetails | unde
 
 type BackupFailure = NonNullable<VolumeBackupView["failures"]>[number];
 
-function backupRemedy(name: string, { kind: operation, message, cause }: BackupFailure): string {
+function backupRemedy(name: string, { kind: operation, message, cause, remedy }: BackupFailure): string {
   if (indicatesRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
-  if (cause === "refused") return "The existing backups are unchanged. Choose one of these ways.";
+  if (remedy !== undefined) return remedy;
   if (cause === "data_deleted")
-    return "Remove the cause and repeat davit volume restore, before you start the volume's services.";
+    return "Remove the cause and repeat the restore, before you start the volume's services.";
   if (operation === "restore")
-    return "This restore has not changed the data. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
+    return "This restore has not changed the data. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat the restore.";
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
 }
 
 /** Reports what prevents backups (`obstacles`), or else the warnings of the last backup. */
 function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const { obstacles, warnings, hasShrunk, hasProtectedBackups } = backup ?? {};
-  const common = { severity: "warning", remedy: `Remove the cause, then run davit volume backup ${name}.` } as const;
+  const {
+    obstacles,
+    warnings,
+    missing,
+    remedy = `Remove the cause, then run davit volume backup ${name}.`,
+  } = backup ?? {};
+  const common = { severity: "warning", remedy } as const;
   if (obstacles !== undefined)
     return [{ ...common, kind: "volume_backup_blocked", summary: "cannot be backed up", reason: obstacles.join("; ") }];
-  if (warnings === undefined) return [];
+  if (warnings === undefined || missing !== undefined) return [];
   const reason = warnings.join("; ");
-  const remedy = hasShrunk === true && hasProtectedBackups === true ? "Run one of these commands." : common.remedy;
-  return [{ ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason, remedy }];
+  return [{ ...common, kind: "volume_backup_degraded", summary: "was backed up with a warning", reason }];
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {

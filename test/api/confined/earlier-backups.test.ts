@@ -27,7 +27,8 @@ test.each(["a cause", "only a text"])(
       JSON.stringify(await serving.client("GET /v1/status"))
         .match(/(?<=volume restore )\w+/g)
         ?.sort();
-    expect(await advised()).toEqual(["ci_d", "shop_a_d"]);
+    // Both the reason and the remedy name the command.
+    expect(await advised()).toEqual(["ci_d", "ci_d", "shop_a_d", "shop_a_d"]);
     await grant(serving, "ci", "volume=ci_a_d");
     expect(await advised()).toContain("ci_a_d");
   },

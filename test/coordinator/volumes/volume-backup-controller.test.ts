@@ -626,7 +626,7 @@ test("when a new volume's repository contains earlier backups, davit reports thi
   const story = volumeAfterMistake();
   story.repositories.add("/mnt");
   expect(await obstaclesAfterDeployment(story, "/mnt")).toContain("has 1 backup of an earlier volume named data");
-  expect(story.context.events.map(({ type }) => type)).toEqual(["volume.backup_blocked"]);
+  expect(story.context.events.map(({ type }) => type)).toEqual(["secret.created", "volume.backup_blocked"]);
   await story.backUp({ force: true });
   expect(await obstaclesAfterDeployment(story, "/mnt")).toBe("");
 });

@@ -3,8 +3,9 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
 import { onlyCommandIn } from "../../remedies/commands.ts";
-import { type Cluster, joinNodes, startCluster, waitUntil } from "../cluster.ts";
+import { type Cluster, CoordinatorProcess, joinNodes, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
+import { buildOldVersion } from "../old-version.ts";
 import { LabStack } from "../stack.ts";
 
 const lab = testLab();
@@ -30,9 +31,29 @@ beforeAll(async () => {
   cluster = await startCluster({ lab, nodes: 2 });
   await deployShop();
   await lab.on("n1", `echo paid > ${FILE}`);
-  await davit("volume", "backup", "shop_data");
 });
 afterAll(() => cluster.down());
+
+test("the backups of davit 0.3.0 are a problem until the remedy has added the recovery key", async () => {
+  const { coordinator } = cluster;
+  const old = new CoordinatorProcess(coordinator.dataDir, undefined, await buildOldVersion("0.3.0"));
+  await coordinator.stop();
+  try {
+    await old.start();
+    await old.untilConnected();
+    await old.must(["volume", "backup", "shop_data"]);
+  } finally {
+    await old.stop();
+    await coordinator.start();
+  }
+  await coordinator.untilConnected();
+  const problems = await volumeProblems();
+  expect(problems).toMatchObject([{ kind: "volume_backup_lacks_key" }]);
+  await davit(...onlyCommandIn(problems[0]?.remedy ?? ""));
+  expect(await volumeProblems()).toEqual([]);
+  await coordinator.must(["secret", "create", "key", "-"], { stdin: await davit("recovery-key") });
+  expect(await coordinator.json(["volume", "snapshots", "shop_data", "--password-secret", "key"])).toHaveLength(2);
+}, 900_000);
 
 test("backups count again when their host rejoins with its disk", async () => {
   await davit("node", "rm", "--force", "n2");

@@ -18,6 +18,7 @@ import type {
   BackupOperation,
   DataOrigin,
   KeptBackups,
+  RestoreRequest,
   RetentionPause,
   SnapshotSize,
   VolumeBackup,
@@ -292,6 +293,7 @@ export function recordRunFailure(
     const finalMessage = mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
     const text = {
       message: finalMessage,
+      ...(run.kind === "restore" && { restore: restoreRequestOf(run) }),
       ...(errorKind === "earlier_backups" && { hasEarlierBackups: true as const }),
     };
     const isRefused = errorKind === "backup_refused" || errorKind === "earlier_backups";
@@ -311,6 +313,16 @@ export function recordRunFailure(
       `volume.${run.kind}_failed`,
       (name) => `${operation} of volume ${name}: ${describeBackupFailure(state, volume, text)}`,
     );
+  };
+}
+
+/** Omits the volume's own node, because the volume may move before the user repeats the restore. */
+function restoreRequestOf(run: BackupRun): RestoreRequest {
+  const { nodeId, replacedNodeId, source } = run;
+  return {
+    snapshot: run.latestAtRequest ?? run.snapshot ?? "latest",
+    ...(nodeId !== undefined && nodeId !== replacedNodeId && { nodeId }),
+    ...(source && { source }),
   };
 }
 

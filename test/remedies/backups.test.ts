@@ -1,0 +1,158 @@
+// Causes the problems of volume backups, and runs their remedies.
+
+import { expect, test } from "vitest";
+import { asId } from "../../src/core/model/ids.ts";
+import { BackedUpShop } from "./backed-up-shop.ts";
+import { onlyCommandIn } from "./commands.ts";
+import { problemOf } from "./owner.ts";
+
+const HOUR_MS = 3_600_000;
+const BACK_UP = "volume backup shop_data --detach";
+
+async function shopWithBackup(): Promise<BackedUpShop> {
+  const shop = await BackedUpShop.deploy();
+  await shop.run(BACK_UP);
+  expect([(await shop.view()).snapshot, await shop.problemKinds()]).toEqual(["aaa1", []]);
+  return shop;
+}
+
+test("after the backups' host is reinstalled, no backup is shown at any time, and the remedy starts again", async () => {
+  const shop = await shopWithBackup();
+  await shop.run("volume backup shop_data --verify");
+  await shop.run("node rm --force n2");
+  shop.snapshots = undefined;
+  expect((await shop.view()).lastAt).toBeUndefined();
+  shop.rejoin();
+  expect((await shop.view()).lastAt).toBeUndefined();
+  await shop.work();
+  expect(await shop.run("volume ls")).toContain("none, its backups are gone from n2:/srv/kept");
+  await shop.run(BACK_UP);
+  expect([shop.snapshots, await shop.problemKinds()]).toEqual([undefined, ["volume_backup_missing"]]);
+  await shop.expectRemedyEnds("volume_backup_missing");
+  expect([shop.snapshots, await shop.problemKinds(), (await shop.view()).verifiedAt]).toEqual([
+    [expect.anything()],
+    [],
+    undefined,
+  ]);
+});
+
+test("the remedy for a removed host of backups adds it again, and the backups on its disk then count", async () => {
+  const shop = await shopWithBackup();
+  const before = await shop.view();
+  await shop.run("node rm --force n2");
+  for (const kind of ["volume_backup_missing", "volume_backup_blocked"] as const)
+    expect(onlyCommandIn((await problemOf(shop.serving, kind)).remedy, { HOST: "h" }).join(" ")).toBe(
+      "node add --name n2 root@h",
+    );
+  shop.rejoin();
+  await shop.work();
+  expect(await shop.view()).toEqual(before);
+});
+
+test("a repository that disappears is noticed within an hour, and so is its return", async () => {
+  const shop = await shopWithBackup();
+  const { snapshots } = shop;
+  shop.snapshots = undefined;
+  await shop.work(HOUR_MS);
+  expect(await shop.problemKinds()).toEqual(["volume_backup_missing"]);
+  shop.snapshots = snapshots;
+  await shop.work();
+  expect([(await shop.view()).snapshot, await shop.problemKinds()]).toEqual(["aaa1", []]);
+});
+
+test("--force creates a repository again only after its loss was reported", async () => {
+  const shop = await shopWithBackup();
+  shop.snapshots = undefined;
+  await shop.run(`${BACK_UP} --force`);
+  expect([shop.snapshots, await shop.problemKinds()]).toEqual([undefined, ["volume_backup_missing"]]);
+});
+
+test("if only the last backup is gone, the one before is shown, and the remedy makes a new one", async () => {
+  const shop = await shopWithBackup();
+  await shop.run(BACK_UP);
+  shop.snapshots?.pop();
+  await shop.run("volume snapshots shop_data");
+  expect((await shop.view()).snapshot).toBe("aaa1");
+  await shop.expectRemedyEnds("volume_backup_missing");
+});
+
+test("a backup in an unreadable repository counts for a day, and again once the remedy has read it", async () => {
+  const shop = await shopWithBackup();
+  shop.error = "connection refused";
+  for (const hours of [1, 23]) await shop.work(hours * HOUR_MS);
+  expect(await shop.problemKinds()).toEqual([]);
+  await shop.work(3 * HOUR_MS);
+  shop.error = undefined;
+  await shop.expectRemedyEnds("volume_backup_missing", { work: () => undefined });
+});
+
+test("backups of an earlier release are a problem until the remedy has added the recovery key", async () => {
+  const shop = await shopWithBackup();
+  shop.changeRecord((record) => ({ ...record, lastBackup: { snapshot: "aaa1", atMs: 1, bytes: 100 } }));
+  await shop.expectRemedyEnds("volume_backup_lacks_key");
+});
+
+test("the remedy for a missing secret creates it", async () => {
+  const shop = await BackedUpShop.deploy({ password: "own" });
+  await shop.expectRemedyEnds("volume_backup_blocked", { answers: ["value", "value"] });
+});
+
+test.each([
+  ["volume ls", "volume_backup_blocked"],
+  [BACK_UP, "volume_backup_failed"],
+] as const)("after `%s`, the remedy for the backups of an earlier volume restores them", async (command, kind) => {
+  const shop = await BackedUpShop.deploy();
+  shop.snapshots = [{ id: "01d0", atMs: 1, bytes: 100 }];
+  await shop.run(command);
+  await shop.expectRemedyEnds(kind);
+  expect([shop.restoredSnapshot, await shop.problemKinds()]).toEqual(["latest", []]);
+});
+
+test.each([
+  [0, "volume_backup_failed", "latest"],
+  [5, "volume_backup_degraded", "aaa1"],
+] as const)("the remedy for a volume that has shrunk to %i bytes restores its data", async (bytes, kind, snapshot) => {
+  const shop = await shopWithBackup();
+  shop.volumeBytes = bytes;
+  await shop.run(BACK_UP);
+  await shop.expectRemedyEnds(kind);
+  expect(shop.restoredSnapshot).toBe(snapshot);
+});
+
+test("after a restore of the coordinator, the remedy confirms `keep`", async () => {
+  const shop = await shopWithBackup();
+  shop.changeRecord((record) => ({ ...record, isRetentionUnconfirmed: true }));
+  await shop.run(BACK_UP);
+  await shop.expectRemedyEnds("volume_backup_degraded");
+});
+
+test.each([
+  [BACK_UP, undefined],
+  [`${BACK_UP} --verify`, undefined],
+  ["volume restore shop_data --snapshot aaa1 --yes --detach", "aaa1"],
+  ["volume restore shop_data --snapshot aaa1 --from '/mnt/old disk' --yes --detach", "aaa1"],
+])("the remedy for a failed `%s` repeats it", async (command, restored) => {
+  const shop = await shopWithBackup();
+  shop.serving.backend.snapshotsOf = () => shop.snapshots ?? [];
+  shop.error = "no space left";
+  await shop.run(command);
+  shop.error = undefined;
+  await shop.expectRemedyEnds("volume_backup_failed");
+  expect(shop.restoredSnapshot).toBe(restored);
+});
+
+test("the remedy for a restore that waits cancels it", async () => {
+  const shop = await shopWithBackup();
+  shop.serving.backend.model.lose(asId("n2"));
+  await shop.run("volume restore shop_data --yes --detach");
+  await shop.expectRemedyEnds("volume_restore_pending");
+});
+
+test("the remedy for a backup that is newer than a promoted copy restores that backup", async () => {
+  const shop = await shopWithBackup();
+  const { state, nowMs } = shop.serving.backend.model;
+  const skippedBackup = { snapshot: "aaa1", newerByMs: 1_000, promotedAtMs: nowMs };
+  for (const pin of state.volumePin.values()) state.volumePin.set(pin.id, { ...pin, skippedBackup });
+  await shop.expectRemedyEnds("volume_backup_has_writes");
+  expect(shop.restoredSnapshot).toBe("aaa1");
+});
