@@ -21,6 +21,8 @@ export interface StandbyBackend {
   scheduleSwitchover(): void;
   /** Sends image layers to the standby early, so that the commit that refers to them need not wait. Never rejects. */
   copyLayers(blobs: readonly ImageBlob[]): Promise<void>;
-  /** Throws `in_use` if the node runs the primary or the standby. */
-  throwIfPairMember(node: Node): void;
+  /** If this dead node has the standby, lets the primary continue alone. Does not call the node. */
+  removeIfOn(node: Node, report: (progress: JoinProgress) => void): Promise<void>;
+  /** If a user had chosen the old node as the witness, that choice passes to the new one. */
+  replacePreferredWitness(oldId: Node["id"], newId: Node["id"]): Promise<void>;
 }

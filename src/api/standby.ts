@@ -2,7 +2,8 @@
 // is a third node that decides which of the two is the primary.
 
 import type * as contract from "../contract/standby.ts";
-import { type Handlers, writeAuditEntry } from "./bind.ts";
+import { acceptMissingProtection } from "../core/commands/standby-protection.ts";
+import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { findNode, progressStream, toNodeView } from "./nodes.ts";
 
@@ -26,6 +27,10 @@ export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract
       await writeAuditEntry(deps, actor, "standby.switch", view.standby ?? "", "asked the standby to take over");
       backend.standby.scheduleSwitchover();
       return view;
+    },
+    "POST /v1/standby/accept": async ({ actor }) => {
+      await mutate(deps, actor, "standby.accept", acceptMissingProtection(backend.standby.view()), "coordinator");
+      return backend.standby.view();
     },
     "DELETE /v1/standby/{ref}": ({ params, actor }) => {
       const node = findNode(deps, params.ref);

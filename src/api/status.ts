@@ -86,6 +86,8 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     rootCauseNodeOf: (problem) => causingNodeOf(world, problem),
     coordinatorVersion: packageJson.version,
     isFailoverSuspended: world.failoverSuspended,
+    ownNodeId: deps.backend.ownNodeId?.(),
+    connectedNodeIds: new Set([...world.presence].flatMap(([id, presence]) => (presence === "ready" ? id : []))),
     coordinatorPauseOf: (nodeId) => coordinatorPauses.get(nodeId),
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,

@@ -69,7 +69,7 @@ const nodeSchema = z
     /** Why the node is disconnected, for causes that need a specific fix. */
     connectionFailure: optional(
       z.discriminatedUnion("kind", [
-        z.object({ kind: z.literal("host_key_changed"), fingerprint: text }),
+        z.object({ kind: z.literal("host_key_changed"), fingerprint: text, isJumpHost: optional(z.literal(true)) }),
         z.object({ kind: z.literal("address_changed"), address: text }),
         z.object({ kind: z.literal("jump_host_unreachable") }),
       ]),
@@ -226,6 +226,11 @@ const joinRequestSchema = z
      * removed, except its volumes.
      */
     takeOver: optional(z.boolean()),
+    /**
+     * The name or ID of a dead node. Once the host is set up, that node is removed, and the host gets its name, labels
+     * and roles. If it had the standby, `POST /v1/standby` installs that again.
+     */
+    replaces: optional(shortText),
   })
   .openapi("JoinRequest");
 export type JoinRequest = Infer<typeof joinRequestSchema>;

@@ -30,6 +30,11 @@ const standbySchema = z
     problem: optional(z.object({ kind: text, message: text, command: optional(text) })),
     /** The nodes that the primary reaches over SSH, but the standby does not. */
     unreachedByStandby: z.array(text),
+    /**
+     * Set from the removal of a failed standby until a new one is installed, or a user accepts that there is none.
+     * `isReplaced` says that a fresh host has taken the place of that node.
+     */
+    lostStandby: optional(z.object({ node: text, isReplaced: z.boolean() })),
   })
   .openapi("Standby");
 export type StandbyView = Infer<typeof standbySchema>;
@@ -88,6 +93,12 @@ export const addStandby = endpoint("POST /v1/standby", {
 
 export const switchStandby = endpoint("POST /v1/standby/switch", {
   summary: "Makes the standby the primary. Answers with the roles before the switch, which follows at once",
+  access: "admin",
+  answer: standbySchema,
+});
+
+export const acceptStandbyState = endpoint("POST /v1/standby/accept", {
+  summary: "Accepts that the cluster has lost its standby, or has no third node for a witness, and ends that problem",
   access: "admin",
   answer: standbySchema,
 });

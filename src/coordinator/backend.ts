@@ -10,6 +10,7 @@ import type {
   TaskLogOptions,
 } from "../api/backend.ts";
 import type { Command, CommandContext } from "../core/commands/command.ts";
+import { checkNodeRemoval } from "../core/commands/checks/check-node-removal.ts";
 import { withinLimits } from "../core/commands/limits.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
@@ -40,6 +41,7 @@ import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { NodeJoiner } from "./nodes/join.ts";
+import { replaceHost } from "./nodes/replace-host.ts";
 import type { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
 import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import type { VolumeClient } from "./volumes/volume-client.ts";
@@ -155,7 +157,7 @@ export function createBackend(input: BackendInput): Backend {
     dashboardStatusOf: input.dashboardStatusOf,
     ownNodeId: input.ownNodeId,
     storageStatus: input.storage,
-    joinNode: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
+    joinNode: (...args) => joinNode(input, ...args),
     inviteNode: (request, actor) => input.invitations.invite(request, actor),
     joiningHosts: () => input.joins.joiningHosts(),
     upgradeNode: (id, request, onProgress, signal) =>
@@ -182,6 +184,13 @@ export function createBackend(input: BackendInput): Backend {
     recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
     tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
   };
+}
+
+function joinNode(input: BackendInput, ...[request, ...rest]: Parameters<Backend["joinNode"]>): Promise<NodeId> {
+  if (request.replaces === undefined) return input.joins.join(request, ...rest);
+  const world = (): World => input.coordinator.worldOf(input.queue.state);
+  const nodeSessionStatus = (id: NodeId): NodeSessionStatus => nodeSessionStatusOf(input, id, false);
+  return replaceHost({ ...input, world, nodeSessionStatus }, request, ...rest);
 }
 
 /** A node's status says whether a removal is running, also after its client has gone. */
@@ -368,9 +377,10 @@ async function drainAndRemoveNode(
   const node = nodeOf(input, id);
   // Dry run: reject an impossible removal before the host is changed.
   removeNode(id)(queue.state, context());
-  input.standby.throwIfPairMember(node);
+  const isReady = input.coordinator.worldOf(queue.state).presence.get(id) === "ready";
+  checkNodeRemoval({ ...options, name: node.name, isReady, isEdge: isEdgeNode(node) }, input.standby.view());
   if (!options.force) checkGatewayIsNotNeeded(queue.state, node, `cannot remove the gateway ${node.name}`);
-  if (isEdgeNode(node)) checkEdgeRemoval(input.coordinator.worldOf(queue.state), node, options);
+  await input.standby.removeIfOn(node, report);
   let removal: NodeRemoval = { isHostCleaned: false, deletedVolumeNames: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {
@@ -391,25 +401,6 @@ async function drainAndRemoveNode(
   const isJoinRunning = node.jump.length > 0 && input.joins.joiningHosts().length > 0;
   for (const text of await removeKeyFromUnusedJumpHosts(input.links, queue.state, node, isJoinRunning))
     report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
-}
-
-/**
- * The removal of an offline edge node does not wait for it. It would uninstall davit whenever the link returns, perhaps
- * after the user has given up, and only somebody at the site could undo that.
- */
-function checkEdgeRemoval({ presence }: World, { id, name }: Node, options: NodeRemovalOptions): void {
-  if (options.force && options.volumes)
-    throw new DavitError(
-      "invalid_input",
-      `cannot delete the volumes of ${name}: --force shuts an edge node out at once`,
-      {
-        hint: "leave out --force to delete them first, or leave out --volumes",
-      },
-    );
-  if (!options.force && presence.get(id) !== "ready")
-    throw new DavitError("unavailable", `cannot remove ${name}: it is offline, and nothing was changed`, {
-      hint: "run the command again when it is back. --force shuts it out now, and leaves its containers and data there",
-    });
 }
 
 const EDGE_CLEANUP_ADVICE = `the gateways shut it out, and its containers and data stay. To uninstall davit, run ${REMOVAL_SCRIPT_FILE} there as root`;

@@ -272,6 +272,7 @@ function createStandbyBackend(
   return createStandbyOperations({
     ...adapters,
     ...nodeAccess,
+    queue,
     member: pair.member,
     machine: THIS_MACHINE,
     listen: () => pair.host.listen(),

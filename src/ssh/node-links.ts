@@ -287,7 +287,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     try {
       return await this.#gateways.connect({ node, hop, route, purpose });
     } catch (error) {
-      throw withRemedy(error, node.name);
+      throw withPresentedKey(error);
     }
   }
 
@@ -318,7 +318,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       });
     } catch (error) {
       if (isHandshakeTimeout(error)) this.#slowNodeIds.add(target.id);
-      throw withRemedy(withJumpHostNamed(error, jump), target.name);
+      throw withPresentedKey(withJumpHostNamed(error, jump));
     }
   }
 
@@ -381,21 +381,11 @@ function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown 
   return new NodeConnectionError(text, { kind: "jump_host_unreachable" }, error, hint);
 }
 
-/**
- * Appends the remedy to the message of a login error that a retry cannot fix. The remedy must be part of the message,
- * because a node's status has no field for a hint.
- */
-function withRemedy(error: unknown, name: string): unknown {
-  if (!(error instanceof DavitError)) return error;
-  const { code, kind, message } = error;
-  const reinstallHint = `If the host was reinstalled, run davit node rm --force ${name}, then add it`;
-  // If a jump host failed, the node itself may be healthy, so do not advise removing the node.
+/** Adds the presented key to the error for a changed host key, so that `davit status` can name the remedy. */
+function withPresentedKey(error: unknown): unknown {
+  if (!(error instanceof DavitError) || error.kind !== "host_key_changed") return error;
   const isJumpHost = error instanceof NodeConnectionError && error.failure.kind === "jump_host_unreachable";
-  if (kind === "ssh_keys_refused" && !isJumpHost)
-    return new DavitError(code, `${message}. ${reinstallHint}`, { kind, cause: error });
-  if (kind !== "host_key_changed") return error;
   const fingerprint = presentedFingerprint(error) ?? "FINGERPRINT";
-  const acceptKeyHint = `If it only has a new key, run davit node update ${name} --host-key ${fingerprint}`;
-  const text = [message, ...(isJumpHost ? [] : [reinstallHint]), acceptKeyHint].join(". ");
-  return new NodeConnectionError(text, { kind, fingerprint }, error);
+  const failure = { kind: error.kind, fingerprint, ...(isJumpHost && { isJumpHost }) };
+  return new NodeConnectionError(error.message, failure, error);
 }

@@ -51,6 +51,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/nodes/n1/state"],
     ["PATCH", "/v1/nodes/n1", { labels: { disk: null } }],
     ["POST", "/v1/nodes/n1/check?peer=n3"],
+    ["POST", "/v1/standby/accept"],
     ["POST", "/v1/standby", { node: "n3" }],
     ["GET", "/v1/standby"],
     ["GET", "/v1/standby/members"],

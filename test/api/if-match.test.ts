@@ -124,6 +124,7 @@ describe("If-Match", () => {
         .sort(),
     ).toEqual([
       "abandonRemovedNode",
+      "acceptStandbyState",
       "addImage",
       "addNotificationChannel",
       "addOneOffTemplate",

@@ -10,7 +10,6 @@ import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
 import { standbyOptions } from "../../src/cli/system/unit.ts";
 import type { StandbyView } from "../../src/contract/standby.ts";
 import { prepareStandbyData } from "../../src/coordinator/pair/hosts/standby-data.ts";
-import { standbyProblems } from "../../src/core/problems/standby.ts";
 import { writeSmallFile } from "../../workers/store/member-files.ts";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
@@ -37,13 +36,15 @@ describe("davit status with a standby", () => {
     expect(await problemsOf(3, "standby_disk")).toMatchObject([{ reason: expect.stringContaining("n2 cannot write") }]);
   });
 
-  test("no standby problem is reported for a cluster with a standby and a witness node, or for a two-machine cluster that lacks only the witness", async () => {
-    expect([await problemsOf(3), await problemsOf(2)]).toEqual([[], []]);
+  test("a standby with a witness is no problem, but one without a third node is", async () => {
+    expect([await problemsOf(3), await problemsOf(2)]).toMatchObject([[], [{ severity: "warning" }]]);
   });
 
-  test("davit reports a problem when the standby cannot reach a node", () => {
-    const view: StandbyView = { state: "protected", isPaired: true, standby: "n2", unreachedByStandby: ["n4"] };
-    expect(standbyProblems(view, "n1", 4)).toMatchObject([{ reason: expect.stringContaining("n2 does not reach n4") }]);
+  test("davit reports a problem when the standby cannot reach a node", async () => {
+    const { pair, run, ids } = await clusterOf(4);
+    await run("standby", "add", "n2");
+    pair.unreachedByStandby = ids.slice(3);
+    expect((await run("status")).stdout).toContain("n2 does not reach n4");
   });
 });
 
@@ -73,7 +74,7 @@ describe("davit standby add", () => {
     expect((await client("GET /v1/audit")).at(-1)).toMatchObject({ action: "standby.add", subject: "n2" });
   });
 
-  test("while the standby is being installed, davit standby ls says so, and does not advise to remove it", async () => {
+  test("while the standby is being installed, davit standby ls says so, and does not advise to repair it", async () => {
     const { pair, run } = await clusterOf(3);
     let during = "";
     pair.duringHostCall = async () => {
@@ -82,7 +83,7 @@ describe("davit standby add", () => {
     };
     await run("standby", "add", "n2");
     expect(during).toMatch(/the standby is being installed on n2\n$/);
-    expect((await run("standby", "ls")).stdout).toContain("davit standby rm n2");
+    expect((await run("standby", "ls")).stdout).toContain("davit standby add n2");
   });
 
   test("with two machines, `davit standby add` succeeds once both coordinators have every change, and says what the setup still lacks", async () => {

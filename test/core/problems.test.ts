@@ -244,7 +244,10 @@ test("when Docker is down on a node with a full disk, the reported problem sugge
 });
 
 test.each([
-  [{ kind: "host_key_changed", fingerprint: "SHA256:a+b/c" }, "davit node update n1 --host-key SHA256:a+b/c"],
+  [
+    { kind: "host_key_changed", fingerprint: "SHA256:a+b/c", isJumpHost: true },
+    "davit node update n1 --host-key SHA256:a+b/c",
+  ],
   [{ kind: "address_changed", address: "192.0.2.22:2222" }, "davit node update n1 --address 192.0.2.22:2222"],
   [{ kind: "jump_host_unreachable" }, undefined],
 ] as const)("for a lost node with the failure %j, the only suggested command is %s", (connectionFailure, command) => {

@@ -12,6 +12,7 @@ import { type BackendInput, createBackend } from "../../src/coordinator/backend.
 import { createBackupRunner } from "../../src/coordinator/state-backups/backups.ts";
 import { createJitter } from "../../src/coordinator/certificates/create-controller.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
+import type { Replacement } from "../../src/coordinator/nodes/join.ts";
 import { StorageController } from "../../src/coordinator/storage-controller.ts";
 import { AuditLogController } from "../../src/coordinator/audit-log-controller.ts";
 import { NotificationController } from "../../src/coordinator/notifications/notification-controller.ts";
@@ -24,9 +25,9 @@ import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
 import type { NodeTrafficStats } from "../../src/core/model/traffic-stats.ts";
 import type { AuditEntry, DavitEvent } from "../../src/core/model/records.ts";
-import type { JoinProgress, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
+import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
 import type { InspectImageResponse } from "../../src/core/protocol/image-calls.ts";
-import type { State, World } from "../../src/core/model/world.ts";
+import { applyChanges, type State, type World } from "../../src/core/model/world.ts";
 import type { TaskStreamRequest } from "../../src/core/protocol/task-streams.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
@@ -40,6 +41,7 @@ import { readExecRequest } from "../../workers/agent/http/exec.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
 import { SeededRandom } from "../sim/kernel/seeded-random.ts";
 import { Lifetime } from "../sim/kernel/scheduler.ts";
+import { commandContext } from "./command-context.ts";
 import { controllerContext } from "./controller-context.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
 import { WorldModel } from "./world-model.ts";
@@ -65,6 +67,12 @@ class FakeCluster {
   /** The progress steps that a join or an upgrade reports before it succeeds or throws `joinFails`. */
   joinSteps: readonly JoinProgress[] = [];
   joinFails: DavitError | undefined;
+  /** Runs when a join connects to its host. May throw. */
+  duringJoin: (request: JoinRequest) => void = () => undefined;
+  /** Why the coordinator cannot connect to a node. */
+  connectionFailureOf: BackendInput["coordinator"]["connectionFailureOf"] = () => undefined;
+  /** Whether the agent of a node is too old to connect. */
+  needsUpgrade: (id: NodeId) => boolean = () => false;
   /** Hosts whose join is in progress. */
   hostsJoining: readonly JoiningHost[] = [];
   /** The actor of each join. The real join writes it to the audit trail together with the node. */
@@ -170,8 +178,8 @@ class FakeCluster {
         return () => void this.#listeners.delete(listener);
       },
       statusMessageOf: () => "",
-      connectionFailureOf: () => undefined,
-      needsUpgrade: () => false,
+      connectionFailureOf: (id) => this.connectionFailureOf(id),
+      needsUpgrade: (id) => this.needsUpgrade(id),
       refusalReasonOf: () => undefined,
       coordinatorPauseOf: () => undefined,
       routesLagMs: () => 0,
@@ -182,6 +190,27 @@ class FakeCluster {
     const nodes = [...state.node.values()].filter(({ id }) => !this.behind.has(id));
     const upToDate = { assignmentsApplied: revision, routesApplied: revision };
     return { ...this.model.world(), state, appliedGenerations: new Map(nodes.map(({ id }) => [id, upToDate])) };
+  }
+
+  /** Records a host without volumes in the place of a node, and connects its agent. */
+  async #replace(
+    { name = "", host, port, labels = {} }: JoinRequest,
+    { node, prepareCommit }: Replacement,
+    report: (progress: JoinProgress) => void,
+  ): Promise<NodeId> {
+    const { state, presence, nowMs } = this.model;
+    const [id, status] = [asId<"node">(`new-${node.id}`), state.nodeStatus.get(node.id)];
+    const volumeExistsByName = new Map([...state.volume.values()].map((volume) => [volume.name, false]));
+    const fields = { id, name, address: { host, port }, hostKey: "new", agentKey: "", jump: [], labels };
+    const command = await prepareCommit(fields, { volumeExistsByName, hasVolumesOfOtherCluster: false });
+    const { changes, result } = command(state, commandContext(nowMs));
+    applyChanges(state, changes);
+    if (status !== undefined) state.nodeStatus.set(id, { ...status, id });
+    presence.delete(node.id);
+    this.model.reconnect(id);
+    this.notifyChange();
+    report({ step: "volumes", state: "done", message: result.dataMessage, elapsedMs: 0 });
+    return id;
   }
 
   /** Replaced by tests that give nodes an SSH server. */
@@ -215,9 +244,11 @@ class FakeCluster {
     const readFailure = (): DavitError | undefined => this.readFailure;
     return {
       joins: {
-        join: async (request, report, _signal, actor) => {
+        join: async (request, report, _signal, actor, replacement) => {
+          this.duringJoin(request);
           work(report);
           this.joinedBy.push(actor);
+          if (replacement !== undefined) return await this.#replace(request, replacement, report);
           return this.model.node(request.name ?? request.host);
         },
         joiningHosts: () => this.hostsJoining,
@@ -365,7 +396,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     coordinator,
     usage,
     notifications,
-    standby: createStandbyOperations({ ...pair.ports, secretKey, clock, world: () => backend.world() }),
+    standby: createStandbyOperations({ ...pair.ports, queue, secretKey, clock, world: () => backend.world() }),
     epoch: epoch.epoch,
     clock,
     random,

@@ -35,7 +35,7 @@ export class FakePair {
     this.#state = state;
   }
 
-  get ports(): Omit<StandbyOperationsInput, "secretKey" | "clock" | "world"> {
+  get ports(): Omit<StandbyOperationsInput, "secretKey" | "clock" | "world" | "queue"> {
     return {
       member: this.#member(),
       machine: {
@@ -74,7 +74,7 @@ export class FakePair {
         this.row = { id: "pair", term: 1, primary, standby, votes: [], ...(witness && { preferredWitness: witness }) };
         return "{}";
       },
-      removeStandby: async () => void (this.row = undefined),
+      removeStandby: async () => void (this.row = this.problem = undefined),
       checkSwitchover: () => {
         if (this.row === undefined) throw new DavitError("conflict", "cannot switch: there is no standby");
       },
@@ -98,7 +98,7 @@ export class FakePair {
       role,
       pairRecord,
       self,
-      isPaired: this.problem === undefined,
+      isPaired: this.problem === undefined || this.problem === "no_witness",
       isProtected: kind === undefined,
       ...(witness && { witness }),
       ...(kind && { problem: describeProblem({ kind }, names) }),

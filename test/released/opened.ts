@@ -95,6 +95,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     notifications: { channels: () => [], messages: () => [], test: () => Promise.resolve(undefined) },
     standby: createStandbyOperations({
       ...new FakePair(() => queue.state).ports,
+      queue,
       secretKey,
       clock,
       world: () => coordinator.worldOf(queue.state),

@@ -99,9 +99,7 @@ test("a control stream replaces the bulk connection to an edge node only if the 
 
 test("an edge node with another host key is refused, although the gateway is trusted", async () => {
   const { links, node } = await edgeNodeBehind([targetOf("n1", await startHost())]);
-  await expect(links.openShell({ ...node, hostKey: makeKey().publicKey })).rejects.toThrow(
-    "run davit node update pi1 --host-key",
-  );
+  await expect(links.openShell({ ...node, hostKey: makeKey().publicKey })).rejects.toThrow("the host key changed");
 });
 
 test("the error about an unreachable edge node has the reason for each gateway", async () => {

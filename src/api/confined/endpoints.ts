@@ -134,6 +134,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "POST /v1/standby": REFUSED_WHOLE_CLUSTER,
   "GET /v1/standby": REFUSED_WHOLE_CLUSTER,
   "GET /v1/standby/members": REFUSED_WHOLE_CLUSTER,
+  "POST /v1/standby/accept": REFUSED_WHOLE_CLUSTER,
   "POST /v1/standby/switch": REFUSED_WHOLE_CLUSTER,
   "DELETE /v1/standby/{ref}": REFUSED_WHOLE_CLUSTER,
   "GET /v1/status": ALLOWED,

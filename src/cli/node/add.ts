@@ -5,7 +5,7 @@ import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../../client/types.ts";
 import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail, reasonOf } from "../../core/model/errors.ts";
-import { formatMeshEndpoint, type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
+import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
@@ -14,6 +14,15 @@ import { variadicRefArgument } from "../refs.ts";
 import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
 import { JoinProgressPrinter } from "./join-progress.ts";
 import { JoinPrompts } from "./join-prompts.ts";
+import {
+  confirmReplacement,
+  findReplacedNode,
+  hasAddress,
+  keyOfNewHost,
+  printConsequences,
+  restoreProtection,
+  withoutHostKeys,
+} from "./replace.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 import { isLoopback } from "../../ssh/target.ts";
 
@@ -27,6 +36,7 @@ type Flags = {
   readonly acceptHostKey: boolean;
   readonly sudoPasswordStdin: boolean;
   readonly takeOver: boolean;
+  readonly yes: boolean;
   readonly sshConfig?: string;
   readonly json: boolean;
 };
@@ -37,10 +47,10 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
   docs: {
     brief: "add hosts to the cluster over SSH",
     fullDescription:
-      "Checks the hosts first and reports all problems together. Then it installs Docker, if it is missing, and davit's agent. Users, ports, keys and jump hosts come from ~/.ssh/config. After a failure, run the same command again: it continues where it stopped.",
+      "Checks the hosts first and reports all problems together. Then it installs Docker, if it is missing, and davit's agent. Users, ports, keys and jump hosts come from ~/.ssh/config. A host with the name or the address of a dead node replaces it, and gets its labels and roles; davit asks first. After a failure, run the same command again: it continues where it stopped.",
   },
   parameters: {
-    aliases: { i: "identity", l: "label" },
+    aliases: { i: "identity", l: "label", y: "yes" },
     positional: variadicRefArgument("[user@]host[:port]", "hosts to add"),
     flags: {
       identity: {
@@ -75,6 +85,7 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
           "add hosts that still belong to an old davit cluster: deletes the containers of that cluster on them, keeps the volumes",
         default: false,
       },
+      yes: { kind: "boolean", brief: "replace a dead node of this name or address without asking", default: false },
       sshConfig: { ...STRING_FLAG, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
       json: JSON_FLAG,
     },
@@ -113,6 +124,7 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
     ...interaction,
     signal: abortController.signal,
     isOnlyHost: targets.length === 1,
+    replacedNames: new Set<string>(),
   };
   const results = await Promise.allSettled(targets.map((target) => joinHost(job, target)));
   printer.clearLiveLines();
@@ -125,6 +137,7 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
     this.process.exitCode = EXIT.detached;
     return;
   }
+  if (joinedNodes.length > 0 && !flags.edge) await restoreProtection(this, joinedNodes, job.replacedNames.size > 0);
   if (joinedNodes.length > 0 && !flags.json && !flags.edge) await suggestRebalance(this);
   const failures = results.flatMap((result, index): Failure[] =>
     result.status === "rejected" ? [{ target: targets[index] ?? "", error: result.reason }] : [],
@@ -156,6 +169,8 @@ type JoinJob = {
   readonly signal: AbortSignal;
   /** True if this is the only host to add, so its failure is the command's error. */
   readonly isOnlyHost: boolean;
+  /** Collects the nodes whose hosts were replaced. */
+  readonly replacedNames: Set<string>;
 };
 
 /**
@@ -167,15 +182,18 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
   try {
     const { lockedKeys, skippedKeyMessages, ...access } = await resolveSshTarget(job, target);
     const client = await context.client();
+    const nodes = job.flags.edge ? [] : await client("GET /v1/nodes");
     // Devices in different sites can have the same address.
-    const existingMember = (await client("GET /v1/nodes")).find(
-      (node) => !job.flags.edge && node.edge === undefined && node.presence === "ready" && hasAddress(node, access),
+    const existingMember = nodes.find(
+      (node) => node.edge === undefined && node.presence === "ready" && hasAddress(node, access),
     );
     if (existingMember !== undefined) return reportExistingMember(job, target, existingMember);
-    for (let request = buildJoinRequest(job, access); ;) {
+    for (let request = await withReplacement(job, target, nodes, buildJoinRequest(job, access), lockedKeys); ;) {
       const failedSteps: JoinProgress[] = [];
       try {
-        return await attemptJoin(job, request, (progress) => reportStep(job, target, progress, failedSteps));
+        const node = await attemptJoin(job, request, (progress) => reportStep(job, target, progress, failedSteps));
+        if (request.replaces !== undefined) job.replacedNames.add(node.name);
+        return node;
       } catch (error) {
         const retryRequest = signal.aborted ? undefined : await promptForRetry(job, target, request, lockedKeys, error);
         if (retryRequest === undefined) {
@@ -194,6 +212,40 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
     }
   } finally {
     hostKeys.markNoMoreKeys(target);
+  }
+}
+
+/**
+ * If the host has the name or address of a dead node, asks, and returns the request that replaces that node. A host
+ * without a name joins as usual if nobody can be asked, or if the node at its address is alive.
+ */
+async function withReplacement(
+  job: JoinJob,
+  target: string,
+  nodes: readonly NodeView[],
+  request: JoinRequest,
+  lockedKeys: readonly LockedKey[],
+): Promise<JoinRequest> {
+  const { context, flags, prompts, printer, signal } = job;
+  const old = await findReplacedNode(context, nodes, request);
+  if (old === undefined || (flags.name === undefined && !flags.yes && !context.canPrompt)) return request;
+  if (flags.yes) {
+    await prompts.runExclusive(() => printConsequences(context, old, request));
+    return { ...request, replaces: old.id };
+  }
+  for (let probe = withoutHostKeys({ ...request, replaces: old.id }); ;) {
+    const report = (progress: JoinProgress): void => reportStep(job, target, progress, []);
+    const error = await attemptJoin(job, probe, report).catch((thrown: unknown) => thrown);
+    printer.endHost(target);
+    const key = keyOfNewHost(request, error);
+    if (key !== undefined) {
+      await prompts.runExclusive(() => confirmReplacement(context, old, request, key));
+      return withHostKey(probe, key);
+    }
+    if (flags.name === undefined && error instanceof DavitError && error.code === "conflict") return request;
+    const next = signal.aborted ? undefined : await promptForRetry(job, target, probe, lockedKeys, error);
+    if (next === undefined) throw toDisplayError(error, []);
+    probe = next;
   }
 }
 
@@ -216,6 +268,7 @@ async function resolveSshTarget({ context, flags }: JoinJob, target: string): Pr
   const { resolveTarget } = await import("../../ssh/config/resolve.ts");
   return resolveTarget(target, {
     environment: context.env,
+    ...(context.env["HOME"] === undefined ? {} : { home: context.env["HOME"] }),
     ...(flags.identity === undefined ? {} : { identityFiles: flags.identity }),
     ...(flags.sshConfig === undefined ? {} : { configFile: flags.sshConfig }),
   });
@@ -287,10 +340,6 @@ async function findExistingMember(
   throw new DavitError("unavailable", `the host is already node ${node.name}, but that node is lost: ${node.message}`, {
     hint: "davit status shows what to do",
   });
-}
-
-function hasAddress({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | "port">): boolean {
-  return [port === 22 ? host : "", formatMeshEndpoint({ host, port })].includes(address);
 }
 
 /**

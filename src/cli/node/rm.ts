@@ -5,12 +5,14 @@ import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { CopyRiskView } from "../../contract/volumes.ts";
+import { checkNodeRemoval } from "../../core/commands/checks/check-node-removal.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { checkDeletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
 import { riskToAccept } from "../../core/volumes/data-risk.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
 import { completeNodeNames, singleRefArgument } from "../refs.ts";
+import { readStandby } from "../standby/settle.ts";
 import { readRisks } from "../volume/read-risks.ts";
 import { findBoundVolumes, formatBoundVolumes, namesOf, printAffectedData } from "./bound-volumes.ts";
 
@@ -47,6 +49,8 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
+  const removal = { ...options, name, isReady: node.presence === "ready", isEdge: node.edge !== undefined };
+  if (!yes && this.canPrompt) checkNodeRemoval(removal, await readStandby(this));
   const report = options.volumes ? await readRisks(this) : undefined;
   const deletion = { kind: "node", node: name } as const;
   const copies = report && risksOfDeletion(deletion, report);

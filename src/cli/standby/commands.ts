@@ -2,15 +2,11 @@
 // primary) fails. The two together are called the pair.
 
 import { buildCommand } from "@stricli/core";
-import { NoAnswerError } from "../../client/response-errors.ts";
-import type { StandbyView } from "../../contract/standby.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { lacksNodesForWitness } from "../../core/pair/status.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { completeNodeNames, singleRefArgument } from "../refs.ts";
-import { renderTable } from "../render/table.ts";
-import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
+import { explainBrokenConnection, installStandby, renderStandby, waitUntilSettled } from "./settle.ts";
+import { progressPrinter } from "./wait.ts";
 
 const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliContext>({
   docs: {
@@ -32,13 +28,7 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
     },
   },
   async func({ witness }, node) {
-    const client = await this.client();
-    const request = { node, ...(witness === undefined ? {} : { witness }) };
-    const { name } = await client.addStandby(request, progressPrinter(this, node)).catch(explainBrokenConnection);
-    const witnessName = witness && (await client("GET /v1/nodes/{ref}", { ref: witness })).name;
-    const hasExpectedRoles = (view: StandbyView): boolean =>
-      view.standby === name && (witnessName === undefined || view.witness === witnessName);
-    await showWhenSettled(this, "the copy", hasExpectedRoles);
+    await installStandby(this, { node, ...(witness === undefined ? {} : { witness }) });
   },
 });
 
@@ -63,7 +53,7 @@ const standbySwitch = buildCommand<Record<never, never>, [], CliContext>({
   async func() {
     const { standby } = await (await this.client())("POST /v1/standby/switch");
     printInfo(this, `${standby} takes over …`);
-    await showWhenSettled(this, "the switch", ({ primary }) => primary === standby);
+    await waitUntilSettled(this, "the switch", ({ primary }) => primary === standby);
   },
 });
 
@@ -81,60 +71,28 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
   },
 });
 
-/**
- * Waits until the primary and the standby have the expected roles and the cluster is protected against the failure of
- * any one machine. With only two nodes, it is enough that the standby has every change. Then prints the roles.
- */
-async function showWhenSettled(
-  context: CliContext,
-  operation: string,
-  hasExpectedRoles: (view: StandbyView) => boolean,
-): Promise<void> {
-  const client = await context.client();
-  const nodes = await client("GET /v1/nodes").catch(() => undefined);
-  // A node that is gone cannot become the witness (the third node, which breaks ties), so waiting for it does not help.
-  const nodeCount = nodes?.filter(({ presence }) => presence === "ready" || presence === "silent").length ?? Infinity;
-  const isSettled = (view: StandbyView): boolean =>
-    hasExpectedRoles(view) && (view.state === "protected" || lacksNodesForWitness(view.problem, nodeCount));
-  const view = await waitForPair(context, operation, () => client("GET /v1/standby"), isSettled);
-  if (view === undefined) return;
-  printResult(context, renderStandby(view));
-  if (!isSettled(view))
-    throw notCompleteError(operation, view, "davit keeps trying. See journalctl -u davit on both machines");
-}
+const standbyAccept = buildCommand<Record<never, never>, [], CliContext>({
+  docs: {
+    brief: "accept that the standby or a third node is missing, and end that warning",
+    fullDescription:
+      "Ends the warning of davit status that a failed standby has no successor, or that two nodes have no witness. Other faults of the standby are still reported. So is this one, if it happens again after it was repaired.",
+  },
+  parameters: {},
+  async func() {
+    const { standby } = await (await this.client())("POST /v1/standby/accept");
+    printResult(
+      this,
+      standby === undefined
+        ? "accepted: there is no standby"
+        : `accepted: there is no witness. If the primary fails, run sudo davit takeover on ${standby}`,
+    );
+  },
+});
 
-/**
- * Adds a hint to the error of a broken connection. The standby stops during `add` and `rm`, which breaks any connection
- * that went through the standby.
- */
-function explainBrokenConnection(error: unknown): never {
-  if (!(error instanceof NoAnswerError)) throw error;
-  throw new DavitError(error.code, error.message, {
-    hint: "davit standby ls shows the result. This command stops the standby, so send it to the primary's address only",
-    cause: error,
-  });
-}
-
-function renderStandby(view: StandbyView): string {
-  const { state, problem, unreachedByStandby: unreached } = view;
-  if (state === "none") return "there is no standby; add one with davit standby add NODE";
-  const rows = (["primary", "standby", "witness"] as const).map((role) => [role, view[role] ?? "-"]);
-  const headings = {
-    protected: "protected: any one machine may fail",
-    unprotected: view.isPaired ? "not protected, but both have every change" : "not protected",
-    waiting: `${view.answeredBy ?? "this member"} is waiting, and there is no acting primary that it knows of`,
-  };
-  return [
-    renderTable(["ROLE", "NODE"], rows),
-    "",
-    problem === undefined ? headings[state] : `${headings[state]}: ${problem.message}`,
-    ...(problem?.command === undefined ? [] : [`  ${problem.command}`]),
-    ...(unreached.length === 0
-      ? []
-      : [
-          `warning: the standby cannot log in to ${unreached.join(", ")}, and could not manage tasks there. Let the firewall admit SSH from ${view.standby}, or correct the address with davit node update NODE --address HOST`,
-        ]),
-  ].join("\n");
-}
-
-export const STANDBY_COMMANDS: Commands = { add: standbyAdd, ls: standbyLs, switch: standbySwitch, rm: standbyRm };
+export const STANDBY_COMMANDS: Commands = {
+  add: standbyAdd,
+  ls: standbyLs,
+  switch: standbySwitch,
+  rm: standbyRm,
+  accept: standbyAccept,
+};

@@ -12,6 +12,8 @@ import {
   hasUnreportedVolumes,
   nodeNameOfHost,
   checkIsNewHost,
+  type HostData,
+  type NewNode,
 } from "../../core/commands/add-node.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "../../core/facts/nodes.ts";
@@ -28,7 +30,7 @@ import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { AgentBinaryProvider } from "./agent-binary.ts";
 import { ActiveJoins } from "./active-joins.ts";
-import type { CommandContext } from "../../core/commands/command.ts";
+import type { Command, CommandContext } from "../../core/commands/command.ts";
 import { updateNode } from "../../core/commands/nodes.ts";
 import { deepEqual } from "../../core/model/canonical.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
@@ -63,8 +65,15 @@ export type NodeJoinerInput = {
   readonly pauseCleanup: () => Promise<() => void>;
 };
 
+/** Makes a join take the place of a dead node. */
+export type Replacement = {
+  readonly node: Node;
+  /** Called when the host is set up. Returns the command that is committed instead of `addNode`. */
+  readonly prepareCommit: (fields: NewNode, data: HostData) => Promise<Command<AddedNode>>;
+};
+
 /** The name that a running join has reserved, and the host key that it has accepted. */
-type JoinAttempt = { name?: string; hostKey?: string };
+type JoinAttempt = { name?: string; hostKey?: string; readonly replacement: Replacement | undefined };
 
 export class NodeJoiner {
   readonly #input: NodeJoinerInput;
@@ -84,13 +93,14 @@ export class NodeJoiner {
     report: (progress: JoinProgress) => void,
     signal: AbortSignal,
     actor: string,
+    replacement?: Replacement,
   ): Promise<NodeId> {
     const host = `${request.host}:${request.port}`;
     if (this.#activeJoins.has(host))
       throw new DavitError("conflict", `cannot join ${host}: another command is adding this host right now`, {
         hint: "wait until it is done",
       });
-    if (request.name !== undefined) this.#checkName(request.name);
+    if (request.name !== undefined) this.#checkName(request.name, replacement?.node);
     const trackProgress = this.#activeJoins.begin(host, {
       address: { host: request.host, port: request.port },
       name: request.name,
@@ -100,7 +110,7 @@ export class NodeJoiner {
       trackProgress(progress);
       report(progress);
     };
-    const attempt: JoinAttempt = {};
+    const attempt: JoinAttempt = { replacement };
     const resumeCleanup = await this.#input.pauseCleanup();
     try {
       return await this.#bootstrap(request, attempt, onProgress, signal, actor);
@@ -133,11 +143,12 @@ export class NodeJoiner {
     const id = idFromBytes<"node">(random.bytes(ID_BYTES));
     const startedMs = clock.bootMs();
     const { name: _name, labels: _labels, meshEndpoint, ...access } = request;
+    const replaced = attempt.replacement?.node;
     const outcome = await joinHost({
       request: access,
       clusterId: cluster.id,
       nodeId: id,
-      chooseNodeName: (hostName) => (attempt.name = this.#reserveName(request.name ?? hostName)),
+      chooseNodeName: (hostName) => (attempt.name = this.#reserveName(request.name ?? hostName, replaced)),
       addressPool: cluster.addressPool,
       mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
       servicesByPublishedPort: servicesByPublishedPort(queue.state),
@@ -148,8 +159,11 @@ export class NodeJoiner {
       nodeNamesById: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
       connectedNodes: this.#snapshotConnections(),
       onHostKey: (key) => (attempt.hostKey = key),
-      checkCanJoin: (hostKey) => checkIsNewHost(queue.state, { address: request, hostKey }),
-      removedNodes: { ids: new Set(queue.state.removedNode.keys()), volumes: volumesOnRemovedNodes(queue.state) },
+      checkCanJoin: (hostKey) => checkIsNewHost(queue.state, { address: request, hostKey }, replaced?.id),
+      removedNodes: {
+        ids: new Set(queue.state.removedNode.keys()),
+        volumes: volumesOnRemovedNodes(queue.state, replaced?.id),
+      },
       issuerKeys: issuerKeys(),
       clusterKey,
       binaryFor,
@@ -157,14 +171,11 @@ export class NodeJoiner {
       wallNowMs: () => clock.nowMs(),
       monotonicNowMs: () => clock.bootMs(),
       report: (progress) => {
-        if (signal.aborted)
-          throw new DavitError("unavailable", `joining ${request.host} was stopped on request`, {
-            hint: "run the same command again: it continues where it stopped",
-          });
+        throwIfStopped(signal, request);
         report(progress);
       },
     });
-    const { node, dataMessage: message } = await this.#commitNode(id, request, outcome, actor);
+    const { node, dataMessage: message } = await this.#commitNode(id, request, outcome, actor, attempt);
     if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
     for (const text of describeReplacedNodes(queue.state, id))
       report({ step: "address", state: "done", message: text, elapsedMs: 0 });
@@ -215,18 +226,24 @@ export class NodeJoiner {
     return id;
   }
 
-  async #commitNode(id: NodeId, request: JoinRequest, outcome: JoinOutcome, actor: string): Promise<AddedNode> {
+  async #commitNode(
+    id: NodeId,
+    request: JoinRequest,
+    outcome: JoinOutcome,
+    actor: string,
+    { replacement }: JoinAttempt,
+  ): Promise<AddedNode> {
     const { queue, commandContext } = this.#input;
     const { nodeName: name, hostKey, agentKey, jumpHosts: jump } = outcome;
     const { host, meshHost } = outcome.address;
     const meshEndpoint = request.meshEndpoint ?? (meshHost === undefined ? undefined : { host: meshHost });
     const address = { host, port: request.port };
     const labels = request.labels ?? {};
-    const command = addNode(
+    const command = await (replacement?.prepareCommit ?? addNode)(
       { id, name, address, hostKey, agentKey, jump, labels, ...(meshEndpoint && { meshEndpoint }) },
       outcome,
     );
-    const audit = [auditEntryOf(request, name, actor)];
+    const audit = [auditEntryOf(request, name, actor, replacement?.node)];
     return (await queue.commit((state) => ({ ...command(state, commandContext()), audit }))).result;
   }
 
@@ -263,28 +280,36 @@ export class NodeJoiner {
     report({ step: "volumes", state: "done", message, elapsedMs: clock.bootMs() - startedMs });
   }
 
-  #checkName(name: string): void {
-    checkNewNodeName(name, "cannot join the host");
-    if (this.#isNameTaken(name))
+  #checkName(name: string, replaced: Node | undefined): void {
+    if (name !== replaced?.name) checkNewNodeName(name, "cannot join the host");
+    if (this.#isNameTaken(name, replaced))
       throw new DavitError("already_exists", `cannot join the host: there is already a node '${name}'`, {
         hint: "choose another with --name",
       });
   }
 
-  #isNameTaken(name: string): boolean {
+  #isNameTaken(name: string, replaced: Node | undefined): boolean {
     return (
-      this.#reservedNames.has(name) || [...this.#input.queue.state.node.values()].some((node) => node.name === name)
+      this.#reservedNames.has(name) ||
+      [...this.#input.queue.state.node.values()].some((node) => node.name === name && node.id !== replaced?.id)
     );
   }
 
   /** Reserves the requested name, or the first free one of name-2, name-3, and so on. */
-  #reserveName(requested: string): string {
-    const base = nodeNameOfHost(requested);
+  #reserveName(requested: string, replaced: Node | undefined): string {
+    const base = requested === replaced?.name ? requested : nodeNameOfHost(requested);
     let name = base;
-    for (let number = 2; this.#isNameTaken(name); number++) name = `${base}-${number}`;
+    for (let number = 2; this.#isNameTaken(name, replaced); number++) name = `${base}-${number}`;
     this.#reservedNames.add(name);
     return name;
   }
+}
+
+function throwIfStopped(signal: AbortSignal, { host }: JoinRequest): void {
+  if (signal.aborted)
+    throw new DavitError("unavailable", `joining ${host} was stopped on request`, {
+      hint: "run the same command again: it continues where it stopped",
+    });
 }
 
 /** If the join failed because the host at this address is already a node, returns that node. */
@@ -311,7 +336,13 @@ export function servicesByPublishedPort({ service: services }: State): ReadonlyM
   );
 }
 
-function auditEntryOf({ user, host, port }: JoinRequest, subject: string, actor: string): AuditDraft {
+function auditEntryOf(
+  { user, host, port }: JoinRequest,
+  subject: string,
+  actor: string,
+  replaced: Node | undefined,
+): AuditDraft {
   const address = isIP(host) === 0 ? host : `${withBrackets(host)}:${port}`;
-  return { actor, action: "node.add", subject, outcome: "ok", message: `joined ${user}@${address}` };
+  const remark = replaced === undefined ? "" : `, and removed the node ${replaced.name} that it replaces`;
+  return { actor, action: "node.add", subject, outcome: "ok", message: `joined ${user}@${address}${remark}` };
 }

@@ -2,7 +2,7 @@
 // volumes that the host had as an earlier node. Pure.
 
 import { hasRecordedData } from "../facts/blocked-volumes.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterAfter, clusterOf } from "../facts/nodes.ts";
 import { uncopyableReason } from "../facts/volume-transfers.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -18,7 +18,8 @@ import { isMountedByGlobalService } from "./volumes/volume-users.ts";
 export type NewNode = Pick<
   Node,
   "id" | "name" | "address" | "hostKey" | "agentKey" | "jump" | "labels" | "meshEndpoint" | "edge"
->;
+> &
+  Partial<Pick<Node, "availability" | "isManager" | "defaultManager" | "gateway" | "generic">>;
 
 /** What a join has found out about the data on a host. */
 export type HostData = {
@@ -41,7 +42,7 @@ export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
     const node: Node = {
       ...fields,
       index: 1,
-      availability: "active",
+      availability: fields.availability ?? "active",
       subnet: freeSubnet(state),
       reserved: { cpus: 0, memoryBytes: 0, generic: {} },
       joinedAtMs: nowMs,
@@ -51,7 +52,11 @@ export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
     const formerNode = findFormerNode(state, { ...node, formerId: data.formerId });
     const recovered = formerNode && reassignVolumeData(state, formerNode, node.id, data.volumeExistsByName);
     for (const change of recovered?.changes ?? []) changeSet.addChange(change);
-    if (data.hasVolumesOfOtherCluster) changeSet.addChange(awaitVolumesOf(state, node));
+    const awaited = data.hasVolumesOfOtherCluster ? [awaitVolumesOf(state, node)] : [];
+    for (const change of awaited) changeSet.addChange(change);
+    const { acceptsMissingWitness, ...cluster } = clusterAfter(state, awaited);
+    if (acceptsMissingWitness === true && node.edge === undefined)
+      changeSet.addChange({ op: "put", kind: "cluster", record: cluster });
     const dataMessage = [
       ...(recovered === undefined ? [] : describeRecoveredData(recovered)),
       ...describeOtherData(state, node, data, recovered !== undefined),
@@ -84,12 +89,14 @@ export function hasUnreportedVolumes(state: State, id: NodeId): boolean {
 export function checkIsNewHost(
   state: State,
   { name, address, hostKey, edge }: Pick<NewNode, "address" | "hostKey" | "edge"> & { readonly name?: string },
+  replacedId?: NodeId,
 ): void {
   const { unreportedHosts = [] } = clusterOf(state);
   const hasJoinedAfterBackup = unreportedHosts.some(
     (host) => host.hasJoinedAfterBackup === true && (host.host === address.host || host.name === name),
   );
   for (const other of state.node.values()) {
+    if (other.id === replacedId) continue;
     const isAtSameAddress =
       other.address.host === address.host && other.address.port === address.port && other.edge?.site === edge?.site;
     if (isAtSameAddress && other.hostKey === hostKey)
@@ -117,7 +124,7 @@ function freeSubnet(state: State): string {
 
 function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): readonly string[] {
   const missingMessages = missing.map(
-    (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
+    (name) => `it no longer has volume ${name} (davit status shows what is left of it)`,
   );
   return [
     ...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]),

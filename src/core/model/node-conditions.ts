@@ -34,7 +34,7 @@ export const CONDITION_TEXTS = {
     label: "mesh down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy:
-      "if the reason names a repair, do that. If the agent cannot configure something, 'journalctl -u davit-agent' on its host shows why. Otherwise run 'davit node check --all': firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0. Until then requests to its tasks can fail: 'davit node drain' moves them",
+      "if the reason names a repair, do that. If the agent cannot configure something, 'journalctl -u davit-agent' on its host shows why. Otherwise run davit node check --all: firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0. Until then requests to its tasks can fail",
     recoveryMessage: "the mesh reports no fault any more",
   },
   ingress: {

@@ -106,6 +106,19 @@ export type Cluster = {
   readonly namedConfigs?: readonly NamedConfig[];
   /** The invitations of edge nodes. Expired ones stay until the list changes again. */
   readonly invitations?: readonly NodeInvitation[];
+  /** Present from the removal of a failed standby until there is a new one, or a user accepts that there is none. */
+  readonly lostStandby?: LostStandby;
+  /** Set if a user accepts that two nodes have no witness. It ends when a node joins the main site. */
+  readonly acceptsMissingWitness?: true;
+};
+
+export type LostStandby = {
+  readonly nodeId: NodeId;
+  readonly name: string;
+  /** The witness that the user had chosen. */
+  readonly witnessId?: NodeId;
+  /** Set if `nodeId` has replaced the standby's host, and so the user has agreed that it becomes the standby. */
+  readonly isReplaced?: true;
 };
 
 /** `stack` was the object's owner. It is absent for a shared object. */

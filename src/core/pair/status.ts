@@ -64,10 +64,7 @@ const LOSSY_TAKEOVER_ADVICE = "take over on this machine, which loses the newer 
 
 const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly [message: string, command?: string]>> =
   {
-    standby_unreachable: ({ other }) => [
-      `the standby ${other} does not answer. Start it. If it has lost its data, run davit standby add ${other}. If it is gone for good, remove it`,
-      `davit standby rm ${other}`,
-    ],
+    standby_unreachable: ({ other }) => [`the standby ${other} does not answer`, `davit standby add ${other}`],
     standby_has_no_data: ({ other }) => [
       `the coordinator on ${other} is no longer a member of this pair`,
       `davit standby add ${other}`,
@@ -123,7 +120,7 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
 /** A primary, a standby and a witness. */
 const MIN_NODES_FOR_WITNESS = 3;
 
-/** Whether the problem is a missing witness in a cluster that is too small to have one. Nothing can be fixed then. */
+/** Whether the problem is a missing witness in a cluster that is too small to have one. */
 export function lacksNodesForWitness(problem: { readonly kind: string } | undefined, nodeCount: number): boolean {
   return problem?.kind === "no_witness" && nodeCount < MIN_NODES_FOR_WITNESS;
 }

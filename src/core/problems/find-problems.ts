@@ -72,7 +72,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.channels.flatMap(channelProblems),
     ...views.controllers.flatMap(controllerProblems),
     ...storageProblems(views.storage),
-    ...(views.standby === undefined ? [] : standbyProblems(views.standby, views.storage.hostName, views.nodes.length)),
+    ...(views.standby === undefined ? [] : standbyProblems(views.standby, views.storage.hostName, views)),
     ...restoreProblems(
       views.cluster ?? {},
       views.storage.hostName,

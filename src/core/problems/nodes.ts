@@ -5,6 +5,7 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
+import type { ConnectionFailure } from "../model/errors.ts";
 import { conditionTexts, describeCondition } from "../model/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
@@ -13,6 +14,10 @@ export type CoordinatorFacts = {
   readonly coordinatorVersion: string;
   readonly isFailoverSuspended: boolean;
   readonly coordinatorPauseOf: (nodeId: string) => CoordinatorPause | undefined;
+  /** The node on the coordinator's machine. */
+  readonly ownNodeId?: string | undefined;
+  /** Includes the nodes that are confirmed dead, but answer again. */
+  readonly connectedNodeIds?: ReadonlySet<string>;
 };
 
 const DEGRADED_SUMMARIES = {
@@ -35,16 +40,16 @@ const PROBLEM_BY_CONDITION = {
  */
 export function nodeProblems(
   node: NodeView,
-  { coordinatorVersion, isFailoverSuspended, coordinatorPauseOf }: CoordinatorFacts,
+  facts: CoordinatorFacts,
   rejectedTask?: TaskView,
 ): readonly ClusterProblem[] {
+  const { coordinatorVersion, isFailoverSuspended, coordinatorPauseOf } = facts;
   // The coordinator pauses (makes no changes) until enough nodes accept it. Nodes that were confirmed dead are not
   // counted.
   const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
   const affectsCluster = node.refusal !== undefined || pause !== undefined || isFailoverSuspended;
   if (node.availability === "drain" && !affectsCluster) return [];
-  const connectionProblem =
-    refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
+  const connectionProblem = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, facts);
   return (
     connectionProblem === undefined
       ? [
@@ -99,24 +104,18 @@ function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefin
  * Reports a node that is unreachable. The presence "silent" means that the node does not respond, but is not
  * considered lost yet.
  */
-function downProblem(
-  { name, presence, message, needsUpgrade, connectionFailure, edge }: NodeView,
-  isFailoverSuspended: boolean,
-): ProblemDetails | undefined {
+function downProblem(node: NodeView, facts: CoordinatorFacts): ProblemDetails | undefined {
+  const { presence, message, needsUpgrade } = node;
   if (presence === "ready" || presence === "joining") return undefined;
   const commonFields = {
     severity: presence === "silent" ? "warning" : "error",
     summary: `is ${presence}`,
     reason: message,
   } as const;
-  if (needsUpgrade === true) return { kind: "node_needs_upgrade", ...commonFields, remedy: "Run davit upgrade." };
-  const remedy =
-    presence === "confirmed dead"
-      ? `If it works again, run davit node activate ${name}. Otherwise recover the volumes that it had, as the services' problems say, and then run davit node rm --force ${name}.`
-      : (connectionRemedy(name, connectionFailure) ??
-        (edge && edgeRemedy(name, edge.site)) ??
-        `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If the agent runs, journalctl -u davit-agent shows the cause, such as a read-only disk. If the host has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
-  if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
+  const remedy = downRemedy(node, facts);
+  if (needsUpgrade === true) return { kind: "node_needs_upgrade", ...commonFields, remedy };
+  if (presence !== "silent" || !facts.isFailoverSuspended)
+    return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
     "too many nodes are silent, so its tasks are not replaced. They may be down, and do not count as healthy";
   return {
@@ -129,20 +128,45 @@ function downProblem(
   };
 }
 
-function edgeRemedy(name: string, site: string): string {
-  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready (davit site ls). The site must allow outgoing UDP. If all gateways have changed while it was away, run davit node invite ${name}, and join it again. If the device is gone or stolen, run davit node rm --force ${name}.`;
+/** Returns what to do about a node that is not ready. The first rule that matches wins. */
+export function downRemedy(node: NodeView, facts: CoordinatorFacts): string {
+  const { id, name, address, presence, connectionFailure: failure, edge } = node;
+  if (node.needsUpgrade === true) return "Run davit upgrade.";
+  if (presence === "confirmed dead" && facts.connectedNodeIds?.has(id) === true)
+    return `${name} answers again. Run davit node activate ${name}.`;
+  if (failure !== undefined) return connectionRemedy(node, failure, id === facts.ownNodeId);
+  if (edge !== undefined) return edgeRemedy(name, edge.site);
+  if (id === facts.ownNodeId)
+    return `Run systemctl restart davit-agent on ${name}. If that does not help, journalctl -u davit-agent shows why.`;
+  const start = `Start the host of ${name}, or run systemctl restart davit-agent on it.`;
+  const blocksCluster =
+    (presence === "silent" && facts.isFailoverSuspended) || facts.coordinatorPauseOf(id) !== undefined;
+  return blocksCluster && presence !== "confirmed dead"
+    ? `${start} If it is off and stays off, run davit node confirm-dead ${name}.`
+    : `${start} If it is gone for good, install a fresh system, and run ${replaceCommand(name, address)}`;
 }
 
-function connectionRemedy(name: string, failure: NodeView["connectionFailure"]): string | undefined {
-  switch (failure?.kind) {
+/** Returns the command that replaces a node's host with a fresh one at the same address. */
+export function replaceCommand(name: string, address: string): string {
+  const target = address.includes("[") ? `'root@${address}'` : `root@${address}`;
+  return `davit node add --name ${name} ${target}`;
+}
+
+function edgeRemedy(name: string, site: string): string {
+  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready. The site must allow outgoing UDP. If all gateways have changed while it was away, invite it again. If the device is gone or stolen, run davit node rm --force ${name}.`;
+}
+
+function connectionRemedy({ name, address, edge }: NodeView, failure: ConnectionFailure, isOwnNode: boolean): string {
+  switch (failure.kind) {
     case "host_key_changed":
-      return `If you know why the host has a new key, run davit node update ${name} --host-key ${failure.fingerprint}`;
+      // `node add` finds out whether the host is fresh, or only has a new key.
+      return failure.isJumpHost === true || edge !== undefined || isOwnNode
+        ? `If you know why the host has a new key, run davit node update ${name} --host-key ${failure.fingerprint}`
+        : `If you have reinstalled ${name} or changed its key, run ${replaceCommand(name, address)}`;
     case "address_changed":
       return `Run davit node update ${name} --address ${failure.address}`;
     case "jump_host_unreachable":
       return "Check that the jump host runs and accepts the cluster's key. The node itself may still be working.";
-    case undefined:
-      return undefined;
   }
 }
 
@@ -157,7 +181,7 @@ function engineProblem(node: NodeView): ProblemDetails | undefined {
     reason: [engineError, messageWithoutConditions(node)].filter((text) => text !== "").join("; "),
     remedy: conditions.some(({ name, isReadOnly }) => name === "disk" && isReadOnly !== true)
       ? "Free disk space on the host. davit then starts Docker again."
-      : "Start or restart Docker on the host.",
+      : `Run systemctl restart docker on ${node.name}.`,
   };
 }
 

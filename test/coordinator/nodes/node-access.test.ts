@@ -64,11 +64,11 @@ test("after a node has not opened a socket stream in time, it gets more time for
   await expect(impatientLinks.openMemberStream(node)).rejects.toThrow("no answer within 0.02 s");
 });
 
-test("when a host key changes, the error shows the command to accept the new key, and that command accepts only this key's fingerprint", async () => {
+test("when a host key changes, the error names the new key but no command, and only this key's fingerprint is accepted", async () => {
   const host = await startHost();
   const node = nodeAt("n2", host.target.host, host.target.port);
   const fingerprint = fingerprintOfKeyLine(host.hostKey);
-  await expect(links.openControlStream(node)).rejects.toThrow(`davit node update n2 --host-key ${fingerprint}`);
+  await expect(links.openControlStream(node)).rejects.toThrow(/got SHA256:\S+$/);
   await expect(links.openControlStream(node)).rejects.toMatchObject({
     failure: { kind: "host_key_changed", fingerprint },
   });
@@ -92,11 +92,11 @@ test("when a jump host is down, the error identifies it as a jump host and sugge
   );
 });
 
-test("the error for a jump host's changed SSH key does not advise removing the node", async () => {
+test("the error for a jump host's changed SSH key says that it is not the node's key", async () => {
   const jump = [{ ...hopOf(await startHost()), hostKey: OLD_KEY }];
-  const message = await links.openControlStream(nodeAt("n3", "127.0.0.1", 1, { jump })).then(() => "", String);
-  expect(message).toContain("davit node update n3 --host-key");
-  expect(message).not.toContain("node rm");
+  await expect(links.openControlStream(nodeAt("n3", "127.0.0.1", 1, { jump }))).rejects.toMatchObject({
+    failure: { kind: "host_key_changed", isJumpHost: true },
+  });
 });
 
 test("a user can also accept a jump host's new key by giving its fingerprint", async () => {

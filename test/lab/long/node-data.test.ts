@@ -124,7 +124,7 @@ test("a clone of a node stays out of the mesh, and `node add` gives it a new ide
   expect(meshKeys[0]).not.toBe(meshKeys[1]);
 });
 
-test("a node with a new host key reconnects once the user runs the command shown in its status message, or `node add --accept-host-key`", async () => {
+test("a node with a new host key reconnects once the user runs `node update --host-key` or `node add --accept-host-key`", async () => {
   const { coordinator } = cluster;
   const node = (): Promise<NodeView> => coordinator.get<NodeView>("/v1/nodes/n2");
   async function renewHostKey(): Promise<readonly string[]> {
@@ -133,9 +133,9 @@ test("a node with a new host key reconnects once the user runs the command shown
     await lab.start("n2");
     await waitUntil("n2 has another host key", 60_000, async () => {
       const { presence, message } = await node();
-      return presence !== "ready" && message.includes("--host-key SHA256:");
+      return presence !== "ready" && message.includes("got SHA256:");
     });
-    return (await node()).message.split("run davit ").at(-1)?.split(" ") ?? [];
+    return ["node", "update", "n2", "--host-key", /got (SHA256:[\w+/]+)/.exec((await node()).message)?.[1] ?? ""];
   }
   await coordinator.must(await renewHostKey());
   await waitUntil("n2 is ready", 60_000, async () => (await node()).presence === "ready");

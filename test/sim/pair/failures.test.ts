@@ -81,7 +81,7 @@ describe("the loss of the primary", () => {
     scenario.run(20_000);
     expect(scenario.pair.status?.problem).toMatchObject({
       kind: "standby_unreachable",
-      command: "davit standby rm n1",
+      command: "davit standby add n1",
     });
     const { running } = scenario.cluster;
     scenario.pair.powerOn(scenario.first);

@@ -5,6 +5,7 @@
 import packageJson from "../../../../package.json" with { type: "json" };
 import type { StandbyBackend } from "../../../api/standby-backend.ts";
 import type { JoinProgress } from "../../../contract/nodes.ts";
+import { recordLostStandby } from "../../../core/commands/standby-protection.ts";
 import { clusterOf } from "../../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../../core/model/errors.ts";
 import type { ImageBlob } from "../../../core/model/image.ts";
@@ -24,11 +25,12 @@ import { architectureOf } from "../../../ssh/bootstrap/architecture.ts";
 import { uploadBinary } from "../../../ssh/bootstrap/binary.ts";
 import { lastLine } from "../../../ssh/host-shell.ts";
 import { AGENT_BINARY } from "../../../ssh/paths.ts";
+import type { CommitQueue } from "../../commit-queue.ts";
 import type { AgentBinaryProvider } from "../../nodes/agent-binary.ts";
 import type { PairMember } from "../member.ts";
 import { inspectMembers } from "./installations.ts";
 import type { Machine } from "./machine.ts";
-import { explainStatus, standbyView } from "./view.ts";
+import { primaryView } from "./view.ts";
 
 /** The set-up copies a binary and starts a service, which takes long only on a very slow disk. */
 const SETUP_TIMEOUT_MS = 180_000;
@@ -42,6 +44,7 @@ export type StandbyOperationsInput = {
     PairMember,
     "hasStandby" | "status" | "addStandby" | "removeStandby" | "checkSwitchover" | "switchRoles" | "standbyNode"
   >;
+  readonly queue: Pick<CommitQueue, "commit">;
   readonly machine: Machine;
   /** Starts listening for connections from the other coordinator. Does nothing if already listening. */
   readonly listen: () => Promise<void>;
@@ -77,12 +80,14 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
   };
   return {
     exists: () => member.hasStandby,
-    view: () => standbyView(explainStatus(member.status(), input.world(), installingOn), input.world().state),
+    view: () => primaryView(member.status(), input.world(), installingOn),
     members: () => inspectMembers(member.status().pairRecord, input.world(), input.shellFor),
     add: (node, witness, report) =>
       runExclusively(() => {
         installingOn = node;
-        return addStandby(input, node, witness, report).finally(() => (installingOn = undefined));
+        return addStandby(input, node, witness ?? formerWitnessOf(input.world(), node), report).finally(
+          () => (installingOn = undefined),
+        );
       }),
     remove: (node, report) => runExclusively(() => removeStandby(input, node, report)),
     checkSwitchover: () => (checkIdle(), member.checkSwitchover()),
@@ -93,13 +98,13 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
         .sendBlobs(member.standbyNode, blobs)
         .catch((error: unknown) => log.warn("cannot send a layer to the standby", { reason: reasonOf(error) }));
     },
-    throwIfPairMember: ({ id, name }) => {
+    removeIfOn: async (node, report) => {
+      if (member.status().pairRecord?.standby === node.id)
+        await runExclusively(() => continueAlone(input, node, report));
+    },
+    replacePreferredWitness: async (oldId, witness) => {
       const { pairRecord } = member.status();
-      if (id !== pairRecord?.primary && id !== pairRecord?.standby) return;
-      const role = id === pairRecord.primary ? "primary" : "standby";
-      throw new DavitError("in_use", `cannot remove ${name}: it has the ${role} coordinator`, {
-        hint: `first run ${role === "primary" ? "davit standby switch, then " : ""}davit standby rm ${name}`,
-      });
+      if (pairRecord?.preferredWitness === oldId) await member.addStandby({ ...pairRecord, witness });
     },
   };
 }
@@ -135,6 +140,14 @@ async function addStandby(
   const { binaryFolder, notes } = JSON.parse(lastLine(output)) as StandbySetupResult;
   for (const message of notes) report({ step: "install", state: "done", message, elapsedMs: 0 });
   if (binaryFolder !== undefined) await copyOtherBinaries(input, node, binaryFolder, report);
+  await input.queue.commit((state) => recordLostStandby(state, undefined));
+}
+
+/** Returns the witness that a user had chosen for the lost standby of this node, if it still answers. */
+function formerWitnessOf({ state, presence }: World, node: Node): Node | undefined {
+  const { nodeId, witnessId } = clusterOf(state).lostStandby ?? {};
+  const isUsable = nodeId === node.id && witnessId !== undefined && presence.get(witnessId) === "ready";
+  return isUsable ? state.node.get(witnessId) : undefined;
 }
 
 /** Undoes a failed add. Also cleans up the node, because the installation may already have written the secret key. */
@@ -235,7 +248,7 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
           ? "it has the primary. Run davit standby switch first"
           : "davit standby ls shows the roles",
     });
-  await runStep(input, report, "pair", "continue without the standby", () => input.member.removeStandby());
+  await continueAlone(input, node, report);
   const removal: StandbyRemoval = { pair: pairRecord.id };
   const skip = (message: string): void => report({ step: "uninstall", state: "skipped", message, elapsedMs: 0 });
   const startedMs = input.clock.bootMs();
@@ -253,6 +266,16 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
       `its data and keys are still there, but it cannot take over: ${reasonOf(error)}. When the machine is back, run sudo davit standby ls there. Only if it still waits as a member of this pair, run systemctl disable --now davit and delete its data directory`,
     );
   }
+}
+
+/** A user who removes a working standby wants none. A failed one is recorded first, so that no crash hides its loss. */
+async function continueAlone(input: StandbyOperationsInput, { id, name }: Node, report: ReportProgress): Promise<void> {
+  const { isPaired, pairRecord } = input.member.status();
+  const hasFailed = !isPaired || input.world().presence.get(id) !== "ready";
+  const witnessId = pairRecord?.preferredWitness;
+  const lostStandby = hasFailed ? { nodeId: id, name, ...(witnessId && { witnessId }) } : undefined;
+  await input.queue.commit((state) => recordLostStandby(state, lostStandby));
+  await runStep(input, report, "pair", "continue without the standby", () => input.member.removeStandby());
 }
 
 /** Runs `davit standby-host` on the node, and returns its output. */

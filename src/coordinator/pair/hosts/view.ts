@@ -2,21 +2,34 @@
 
 import { optionalField } from "../../../api/view-helpers.ts";
 import type { StandbyView } from "../../../contract/standby.ts";
+import { clusterOf } from "../../../core/facts/nodes.ts";
 import { mainSiteNodes } from "../../../core/facts/sites.ts";
 import type { NodeId } from "../../../core/model/ids.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { State, World } from "../../../core/model/world.ts";
 import { describeProblem, type PairProblem, type PairStatus } from "../../../core/pair/status.ts";
+import { replaceCommand } from "../../../core/problems/nodes.ts";
+import { formatAddress } from "../../../ssh/target.ts";
 
 /**
  * Refines the primary's status with facts that only the running coordinator has: which nodes are disconnected, and on
  * which node a standby is being installed.
  */
-export function explainStatus(status: PairStatus, world: World, installingOn: Node | undefined): PairStatus {
+export function primaryView(status: PairStatus, world: World, installingOn: Node | undefined): StandbyView {
   const problem = explainProblem(status, world, installingOn);
   // Omit nodes that the primary cannot reach either, because the standby's network is then not the cause.
   const unreachedByStandby = status.unreachedByStandby.filter((id) => world.presence.get(id) === "ready");
-  return { ...status, unreachedByStandby, ...(problem && { problem }) };
+  const view = standbyView({ ...status, unreachedByStandby, ...(problem && { problem }) }, world.state);
+  const { lostStandby } = clusterOf(world.state);
+  if (lostStandby === undefined) return view;
+  const { name } = world.state.node.get(lostStandby.nodeId) ?? lostStandby;
+  return {
+    ...view,
+    lostStandby: {
+      node: name,
+      isReplaced: lostStandby.isReplaced === true && world.state.node.has(lostStandby.nodeId),
+    },
+  };
 }
 
 function explainProblem(
@@ -27,6 +40,11 @@ function explainProblem(
   const isStandbyMissing = problem?.kind === "standby_unreachable" || problem?.kind === "standby_has_no_data";
   if (installingOn !== undefined && isStandbyMissing)
     return describeProblem({ kind: "installing" }, { other: installingOn.name, witness: "" });
+  const standby = state.node.get(pairRecord?.standby ?? "");
+  if (isStandbyMissing && standby !== undefined && presence.get(standby.id) !== "ready") {
+    const message = `${problem.message}. Start its host, or replace it with a fresh one`;
+    return { ...problem, message, command: replaceCommand(standby.name, formatAddress(standby.address)) };
+  }
   if (problem?.kind !== "no_witness") return problem;
   const thirdNodes = mainSiteNodes(state).filter(({ id }) => id !== pairRecord?.primary && id !== pairRecord?.standby);
   const [first] = thirdNodes;

@@ -248,9 +248,9 @@ export function findFormerNode(
   return isKeyShared ? nodeAtAddress : (nodesWithSameKey[0] ?? nodeAtAddress);
 }
 
-/** Returns the names of the volumes whose data a joining host may have. */
-export function volumesOnRemovedNodes(state: State): readonly string[] {
-  const isRemoved = (id: NodeId): boolean => state.removedNode.has(id);
+/** Returns the names of the volumes whose data a joining host may have. The join removes the node `replacedId`. */
+export function volumesOnRemovedNodes(state: State, replacedId?: NodeId): readonly string[] {
+  const isRemoved = (id: NodeId): boolean => state.removedNode.has(id) || id === replacedId;
   const pinnedVolumes = [...state.volume.values()].filter(({ id }) => {
     const pin = state.volumePin.get(id);
     return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
