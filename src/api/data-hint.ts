@@ -12,6 +12,7 @@ import type { Node, Service, Task, Volume } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
 import { recoveryAdvice } from "../core/problems/data-advice.ts";
+import { addDataHostCommand } from "../core/restore/add-again.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
@@ -44,14 +45,14 @@ export function isDataUnavailable(world: World, service: Service, names: readonl
 
 function hintForVolume(world: World, nowMs: number, volume: Volume): string | undefined {
   const { state } = world;
-  const { id, name } = volume;
+  const { id } = volume;
   const blocker = volumeBlockReason(state, volume);
   if (blocker !== undefined) return blocker.hint;
   const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
   const hints = dataNodesOf(pin).map((nodeId) =>
-    hintForNode(world, state.node.get(nodeId), name, recoveryAdvice(view, ageMsOf)),
+    hintForNode(world, state.node.get(nodeId), volume, recoveryAdvice(view, ageMsOf)),
   );
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
   if (isOnlyReplicaLeft(state, id)) return recoveryAdvice(view, ageMsOf);
@@ -104,16 +105,20 @@ function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: re
 function hintForNode(
   world: World,
   node: Node | undefined,
-  volume: string,
+  volume: Volume,
   adviceIfNodeIsGone: string,
 ): string | undefined {
-  if (node === undefined)
-    return `add the host again with davit node add, or with davit node invite if it was an edge node. If it is gone for good, ${adviceIfNodeIsGone}`;
+  if (node === undefined) {
+    const command = addDataHostCommand(world.state, volume.id);
+    return command === undefined
+      ? adviceIfNodeIsGone
+      : `add the host again: ${command}. If it is gone for good, ${adviceIfNodeIsGone}`;
+  }
   if (node.confirmedDeadAtMs !== undefined)
     return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${adviceIfNodeIsGone}`;
   if (world.presence.get(node.id) !== "ready")
     return `bring the node back. If it is gone for good, ${adviceIfNodeIsGone}`;
   if (engineDownCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
   if (node.availability === "active") return undefined;
-  return `run davit node activate ${node.name}, or move the data with davit volume move ${volume}`;
+  return `run davit node activate ${node.name}, or move the data with davit volume move ${volume.name}`;
 }

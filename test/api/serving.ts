@@ -20,6 +20,7 @@ import type { Log } from "../../src/ports/log.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import { createSystemClock } from "../../src/system/clock.ts";
 import { createTestBackend, type TestBackend } from "../fakes/backend.ts";
+import type { WorldModel } from "../fakes/world-model.ts";
 
 export type Serving = {
   readonly backend: TestBackend;
@@ -38,11 +39,16 @@ export type Serving = {
 };
 
 export async function serve(
-  options: { readonly keepAliveMs?: number; readonly clock?: Pick<Clock, "after">; readonly version?: string } = {},
+  options: {
+    readonly keepAliveMs?: number;
+    readonly clock?: Pick<Clock, "after">;
+    readonly version?: string;
+    readonly model?: WorldModel;
+  } = {},
 ): Promise<Serving> {
   const folder = mkdtempSync(join(tmpdir(), "davit-api-"));
   const socketPath = join(folder, "davit.sock");
-  const backend = await createTestBackend(join(folder, "images"));
+  const backend = await createTestBackend(join(folder, "images"), options.model);
   const key = await createIssuerKey();
   const signer = createSigner(() => [{ kid: key.kid, privateJwk: key.privateJwk, createdAtMs: 0 }]);
   const verifier = createVerifier(() => [key.publicJwk]);

@@ -134,7 +134,7 @@ test("when a volume's replaced data is on a removed node, the suggested remedy i
   const replaced = { volume: "data", at: day(0) };
   const volume: VolumeView = { ...VOLUME, name: "data.replaced-1", removedNodes: ["n9"], replaced, services: [] };
   const [problem] = problemsIn({ volumes: [volume] });
-  expect(problem?.remedy).toContain("gone for good, run davit volume rm data.replaced-1 --keep-data");
+  expect(problem?.remedy).toContain("run davit volume rm data.replaced-1 --keep-data");
 });
 
 test("each failure of a volume is reported as a separate problem with its own ID, under the volume's stack", () => {

@@ -51,7 +51,7 @@ const BOOT_ID = "boot";
 
 /** The fake cluster around the coordinator, which a test can inspect and change. */
 class FakeCluster {
-  readonly model = new WorldModel();
+  readonly model: WorldModel;
   readonly file = new StoreFile();
   /** IDs of nodes that do not apply new routes. All other nodes have the routes of the newest revision. */
   readonly behind = new Set<string>();
@@ -122,7 +122,8 @@ class FakeCluster {
   localImageOf: (node: NodeId, image: string) => InspectImageResponse = () => ({ isPresent: false, volumes: [] });
   readonly #listeners = new Set<() => void>();
 
-  constructor() {
+  constructor(model = new WorldModel()) {
+    this.model = model;
     const { state } = this.model;
     this.file.state = state;
     // Record the clocks, as the first commit would have done.
@@ -349,9 +350,12 @@ export type TestBackend = FakeCluster &
     readonly pair: FakePair;
   };
 
-/** Creates a coordinator without nodes that has just started for the first time. */
-export async function createTestBackend(imagesFolder = "/dev/null/images"): Promise<TestBackend> {
-  const around = new FakeCluster();
+/** Creates a coordinator that has just started for the first time. It has no nodes, unless `existing` has some. */
+export async function createTestBackend(
+  imagesFolder = "/dev/null/images",
+  existing?: WorldModel,
+): Promise<TestBackend> {
+  const around = new FakeCluster(existing);
   const { model, file, clock } = around;
   const random = createSystemRandom();
   const store = new SimStore(file, IMMEDIATE_SCHEDULER, new SeededRandom("store"), new Lifetime("coordinator"));

@@ -24,7 +24,7 @@ export function commandsIn(remedy: string): readonly string[] {
  */
 export function argumentsOf(command: string, values: Readonly<Record<string, string>> = {}): readonly string[] {
   expect(command.replaceAll(/'[^']*'/g, ""), "a shell would change this command").not.toMatch(/[*?$&|`]/);
-  const words = splitWords(command) ?? expect.fail(`a quote is not closed in: ${command}`);
+  const words = splitWords(command.replace(/ > \S+$/, "")) ?? expect.fail(`a quote is not closed in: ${command}`);
   return words
     .slice(1)
     .map((word) => word.replace(PLACEHOLDER, (name) => values[name] ?? expect.fail(`${command} leaves ${name} open`)));

@@ -23,7 +23,7 @@ export type PasteOptions = HarnessOptions & {
   readonly steps?: number;
   /**
    * For a remedy that depends on what only the owner knows, such as whether a host comes back. It must then have two
-   * commands, and the one that contains this text is run.
+   * commands, or as many as `steps` says, and the one that contains this text is run.
    */
   readonly choice?: string;
 };

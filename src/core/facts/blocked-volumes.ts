@@ -6,6 +6,8 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Task, Volume } from "../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
+import { addAgainCommand } from "../restore/add-again.ts";
+import { isStoredAsLost } from "./nodes.ts";
 import { isMountedByTyingService, nodesUsingVolume } from "./tied-nodes.ts";
 import { volumeReplicaOf } from "./volume-replicas.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
@@ -56,6 +58,15 @@ export function removedHostNames(hosts: readonly UnreportedHost[], id: VolumeId)
   return [...new Set(awaitedHostNames(removed, id))];
 }
 
+/** Returns the command for the first of these hosts that is no node, as the end of a sentence. */
+function addCommandNote(state: State, names: readonly string[]): string {
+  const [cluster] = state.cluster.values();
+  const host = cluster?.unreportedHosts?.find(
+    ({ name, hasJoinedAfterBackup, wasRemoved }) => names.includes(name) && (hasJoinedAfterBackup ?? wasRemoved),
+  );
+  return host === undefined ? "" : `: ${addAgainCommand(host)}`;
+}
+
 function removedHostReason(state: State, { id }: Volume): VolumeBlockReason | undefined {
   const [cluster] = state.cluster.values();
   const names = removedHostNames(cluster?.unreportedHosts ?? [], id);
@@ -63,7 +74,7 @@ function removedHostReason(state: State, { id }: Volume): VolumeBlockReason | un
   if (names.length === 0 || kind !== "missing") return undefined;
   return {
     reason: `newer data may be on ${names.join(", ")}, which was removed before davit could compare the copies`,
-    hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${names.length === 1 ? names.join() : "NODE"}`,
+    hint: `add that host again${addCommandNote(state, names)}. If it is gone for good, run davit node confirm-dead ${names.length === 1 ? names.join() : "NODE"}`,
   };
 }
 
@@ -97,7 +108,6 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   const isInDoubt = (awaitedNodes ?? conflict ?? unknownHosts[0] ?? unreportedNodes[0]) !== undefined;
   if (!tracksDataHistory(volume)) return undefined;
   if (!isInDoubt) return changedMountReason(state, volume);
-  const chooseCommand = `davit volume use ${volume.name} --node NODE`;
   const noCopyAdvice = `If no copy is left, run davit volume adopt ${volume.name} --node NODE, and then restore a backup if there is one`;
   if (awaitedNodes !== undefined)
     return {
@@ -109,7 +119,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if (unknownHosts.length > 0)
     return {
       reason: `its data may be on ${unknownHosts.join(", ")}, which joined after the backup that the coordinator was restored from`,
-      hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
+      hint: `add that host again${addCommandNote(state, unknownHosts)}. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
     };
   if (conflict === undefined)
     return {
@@ -119,14 +129,14 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if (conflict.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
-      hint: `bring that node back, or add it again with davit node add. If the node or its data is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${newestCopyNote(state, volume)}${noCopyAdvice}`,
+      hint: `bring that node back, or add it again${addCommandNote(state, conflict.nodes)}. If the node or its data is gone for good, ${chooseCopyAdvice(state, volume)}. ${noCopyAdvice}`,
     };
   if (conflict.kind === "untied")
     return isMountedByTyingService(state, volume)
       ? {
           reason:
             "a global service has given it separate data on each node, and davit cannot tell which node has the data of the other services",
-          hint: `compare the nodes' data with davit volume ls and davit volume export --node, and choose one: ${chooseCommand}`,
+          hint: `compare the nodes' data in davit volume ls, and choose one: davit volume use ${volume.name} --node NODE`,
         }
       : undefined;
   const { nodes, successorNode } = conflict;
@@ -144,12 +154,25 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
       nodes.length > 1
         ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks${successorNote}`
         : `the data history recorded on ${nodes.join()} says that the data there is not the current data. That may be on a disk that is not mounted, hidden below a mount, or in a newer backup (davit volume snapshots ${volume.name})`,
-    hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${newestCopyNote(state, volume)}${noCopyAdvice}`,
+    hint: `${chooseCopyAdvice(state, volume)}. ${noCopyAdvice}`,
   };
 }
 
-/** Returns a sentence about the newest copy with files, or nothing unless there are several times to compare. */
-function newestCopyNote(state: State, volume: Volume): string {
+/** The command names the newest copy, or the only one that can be used. Otherwise the user must choose. */
+function chooseCopyAdvice(state: State, volume: Volume): string {
+  const { nodeIds = [], staleNodeIds = [], emptyNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const copyNodeIds = new Set([...nodeIds, ...staleNodeIds, volumeReplicaOf(state, volume.id)?.nodeId]);
+  const usable = [...state.node.values()]
+    .filter(({ id }) => copyNodeIds.has(id) && !emptyNodeIds.includes(id) && !isStoredAsLost(state, id))
+    .map(({ name }) => name);
+  const newest = nodeWithNewestCopy(state, volume);
+  const node = usable.find((name) => name === newest || usable.length === 1) ?? "NODE";
+  const note = newest === undefined ? "" : `. Of the known copies, the one on ${newest} was used or renewed last`;
+  return `compare the copies in davit volume ls, and choose one: davit volume use ${volume.name} --node ${node}. The others are kept${note}`;
+}
+
+/** Returns the name of the node with the newest copy that has files, if there are several times to compare. */
+function nodeWithNewestCopy(state: State, volume: Volume): string | undefined {
   const { id } = volume;
   // The recorded time of a copy in use can be older than the last renewal of its second copy.
   const inUse = nodesUsingVolume(state, volume).filter(
@@ -164,8 +187,8 @@ function newestCopyNote(state: State, volume: Volume): string {
       return atMs === undefined || emptyNodeIds.includes(nodeId) ? [] : [{ name, atMs }];
     })
     .sort((a, b) => b.atMs - a.atMs);
-  if (newest === undefined || next === undefined || newest.atMs === next.atMs) return "";
-  return `Of the known copies, the one on ${newest.name} was used or renewed last. `;
+  if (newest === undefined || next === undefined || newest.atMs === next.atMs) return undefined;
+  return newest.name;
 }
 
 function changedMountReason(state: State, { name }: Volume): VolumeBlockReason | undefined {

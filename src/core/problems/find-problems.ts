@@ -49,6 +49,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
   readonly ageMsOf: AgeMsOf;
+  readonly addDataHostCommandOf?: (volumeId: string) => string | undefined;
   /** Returns a hint for the user if the task is waiting for the node that stores its volume's data. */
   readonly volumeWaitHintOf: (taskId: string) => string | undefined;
 };
@@ -66,7 +67,9 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.volumeWaitHintOf),
     ),
-    ...views.volumes.flatMap((volume) => volumeProblems(volume, views.ageMsOf, views.volumes)),
+    ...views.volumes.flatMap((volume) =>
+      volumeProblems(volume, views.ageMsOf, views.volumes, views.addDataHostCommandOf?.(volume.id)),
+    ),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.channels.flatMap(channelProblems),

@@ -19,12 +19,13 @@ export function volumeProblems(
   volume: VolumeView,
   ageMsOf: AgeMsOf,
   allVolumes: readonly VolumeView[] = [],
+  addHostCommand?: string,
 ): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
   return [
     blockedVolumeProblem(volume),
     missingDataProblem(volume, ageMsOf),
-    removedNodeProblem(volume, ageMsOf),
+    removedNodeProblem(volume, ageMsOf, addHostCommand),
     outsideDataProblem(volume),
     keptCopyProblem(volume, ageMsOf),
     oldCopyWritesProblem(volume, allVolumes),
@@ -79,7 +80,7 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetail
   const advice =
     isMissing === true
       ? recoveryAdvice(volume, ageMsOf, node)
-      : `bring its data back with davit volume import ${name} --node ${node}, or let the global service start there without it: davit volume adopt ${name} --node ${node}`;
+      : `bring its data back with davit volume import ${name} --node ${node} < FILE, or let the global service start there without it: davit volume adopt ${name} --node ${node}`;
   const removal = services.length === 0 ? ` No service uses it. If it is not needed, run davit volume rm ${name}.` : "";
   return {
     kind: "volume_data_missing",
@@ -116,7 +117,7 @@ function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeMsOf): Prob
 /** While the volume is on hold or its current data is gone, the problem about that names the old copies. */
 function oldCopyWritesProblem(volume: VolumeView, allVolumes: readonly VolumeView[]): ProblemDetails | undefined {
   const { name, nodes, oldCopyWrites = [], hold, isMissing } = volume;
-  const [first, second] = oldCopyWrites;
+  const [first] = oldCopyWrites;
   if (first === undefined || hold !== undefined || isMissing === true) return undefined;
   const formatTime = (time: string): string => `${time.slice(0, 10)} ${time.slice(11, 19)} UTC`;
   const current = nodes.length === 0 ? "the current data" : `the current data on ${nodes.join(", ")}`;
@@ -126,8 +127,8 @@ function oldCopyWritesProblem(volume: VolumeView, allVolumes: readonly VolumeVie
       ? `the old copy on ${node} was in use ${end}, and ${current} does not continue it`
       : `${current} lacks what was written on ${node} from ${formatTime(since)} ${end}`;
   });
-  const node = second === undefined ? first.node : "NODE";
-  const wayBack = oldCopyWrites.every((copy) => lacksOtherVolume(copy.node, volume, allVolumes))
+  const { node } = first;
+  const wayBack = lacksOtherVolume(node, volume, allVolumes)
     ? `To go back to it, run davit volume import ${name} < old.tar; the current data then stays as replaced data. Its services cannot return to that node, which lacks another of their volumes.`
     : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes an old copy${otherVolumesCaveat(volume, node)}. To take back this volume alone, without the others of its services, import that archive.`;
   return {
@@ -176,7 +177,11 @@ function unplacedReplicaRemedy(volume: VolumeView, allVolumes: readonly VolumeVi
   return `${names === "" ? "Provide" : `If the old copies have no writes that you need, delete them with davit volume prune ${names}, or only one with --node NODE. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
 }
 
-function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
+function removedNodeProblem(
+  volume: VolumeView,
+  ageMsOf: AgeMsOf,
+  addHostCommand: string | undefined,
+): ProblemDetails | undefined {
   const { name, removedNodes: nodes = [], replaced, services = [] } = volume;
   if (nodes.length === 0) return undefined;
   const advice =
@@ -188,7 +193,10 @@ function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetail
     severity: "warning",
     summary: "has data on a removed node",
     reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
-    remedy: `To use the data, add the host again with davit node add, or with davit node invite if it was an edge node. If the host is gone for good, ${advice}.`,
+    remedy:
+      addHostCommand === undefined
+        ? `To go on, ${advice}.`
+        : `To use the data, add the host again: ${addHostCommand}. If the host is gone for good, ${advice}.`,
     nodes,
   };
 }

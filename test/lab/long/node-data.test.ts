@@ -5,6 +5,8 @@ import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeView } from "../../../src/contract/nodes.ts";
+import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
+import { argumentsOf, commandsIn } from "../../remedies/commands.ts";
 import { type Cluster, CoordinatorProcess, joinNodes, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
@@ -49,7 +51,15 @@ test("when a powered-off node with a service's data is force-removed, the host i
     async () => (await lab.shell(home, "test ! -e /etc/davit && test ! -e /usr/local/lib/davit")).exitCode === 0,
   );
   for (const node of cluster.nodes) expect(await lab.containers(node, "davit.service=bound_db", true)).toEqual([]);
-  await joinNodes(lab, cluster.coordinator, [home]);
+  const findProblem = async (): Promise<ClusterProblem | undefined> =>
+    (await cluster.coordinator.get<StatusView>("/v1/status")).problems.find(
+      ({ kind }) => kind === "volume_node_removed",
+    );
+  const [command = ""] = commandsIn((await findProblem())?.remedy ?? "");
+  await cluster.coordinator.must([...argumentsOf(command), "--identity", lab.identityPath, "--accept-host-key"], {
+    timeoutMs: 240_000,
+  });
+  expect(await findProblem()).toBeUndefined();
   await stack.untilHealthy("db", 1, [home]);
   expect(await cluster.coordinator.must(["service", "exec", "bound_db", "--", "cat", "/data/file"])).toBe("precious");
   expect(await hostsWith("bound_data")).toEqual([home]);
