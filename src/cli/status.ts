@@ -3,10 +3,14 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
-import { STATUS_SOCKET_NAME } from "../core/protocol/local-status.ts";
 import { RUNTIME_DIR } from "../ssh/paths.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { NoLocalCoordinatorError, showLocalNode } from "./node/local-node.ts";
+import {
+  NoLocalCoordinatorError,
+  nodeWithoutCoordinator,
+  showLocalNode,
+  showWaitingVolumes,
+} from "./node/local-node.ts";
 import { createColorizer } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
@@ -30,12 +34,10 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
       error instanceof NoLocalCoordinatorError ? error : Promise.reject(error),
     );
     if (client instanceof NoLocalCoordinatorError)
-      return await showLocalNode(this, {
-        name: client.nodeName,
-        socketPath: `${RUNTIME_DIR}/${STATUS_SOCKET_NAME}`,
-        json,
-      });
-    const view = await client("GET /v1/status").catch((cause: unknown) => {
+      return await showLocalNode(this, { name: client.nodeName, runtimeDir: RUNTIME_DIR }, json);
+    const view = await client("GET /v1/status").catch(async (cause: unknown) => {
+      const node = nodeWithoutCoordinator(this, cause);
+      if (node !== undefined) await showWaitingVolumes(this, node);
       if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
       throw new DavitError("not_supported", "cannot show the status: the coordinator is too old to report it", {
         hint: "run davit upgrade",

@@ -130,6 +130,7 @@ export class PeerWorld {
   ready: ReadonlySet<string> | undefined = new Set([taskId(1)]);
   isGranted = true;
   changes = 0;
+  readonly dataAnswers: object[] = [];
   #nonces = 0;
   readonly peers = new Peers({
     links: this.links,
@@ -142,6 +143,8 @@ export class PeerWorld {
     randomFraction: () => 0.5,
     hasCoordinatorLease: () => this.isGranted,
     readyTaskIds: () => this.ready,
+    answerAboutData: async (current) => ({ type: "dataAnswer", current, superseded: [], hasCoordinator: false }),
+    onDataAnswer: (_, answer) => void this.dataAnswers.push(answer),
     endpoints: () => this.endpoints,
     onChange: () => void (this.changes += 1),
   });

@@ -197,3 +197,22 @@ async function closeReasonFor(stream: Queue, token: string): Promise<string | un
   await until("the listener has cut the stream", () => stream.peer?.closed !== undefined);
   return stream.peer?.closed;
 }
+
+describe("questions about newer data", () => {
+  const data = { name: "shop_data", generation: "g1" };
+
+  test("an older agent is not asked, because it would close the stream", async () => {
+    await world.begin();
+    const stream = await world.authenticatedStream();
+    expect(world.peers.askAboutData([data])).toEqual([PEER]);
+    expect(stream.peer?.sent.map(({ type }) => type)).not.toContain("dataQuestion");
+  });
+
+  test("only the valid entries in the answer of an authenticated peer count", async () => {
+    await world.begin();
+    for (const stream of [await world.connect(), await world.authenticatedStream()])
+      stream.send({ type: "dataAnswer", current: [null, { ...data, name: "a/b" }, data], superseded: 7 });
+    await settle();
+    expect(world.dataAnswers).toMatchObject([{ current: [data], superseded: [] }]);
+  });
+});

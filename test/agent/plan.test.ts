@@ -115,7 +115,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     healthResults: new Map(),
     busyResourceKeys: new Set<string>(),
     stoppingContainerIds: new Set<string>(),
-    uptimeMs: 0,
+    dataWaitReason: () => undefined,
     leaseLeftMs: () => 0,
     watchdog: { problem: () => undefined, hasKilled: () => false },
     portScanOf: () => undefined,

@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { showLocalNode, throwIfOnlyNode } from "../../src/cli/node/local-node.ts";
+import { showLocalNode, throwIfOnlyNode, useLocalVolume } from "../../src/cli/node/local-node.ts";
 import type { LocalStatus } from "../../src/core/protocol/local-status.ts";
-import { serveStatus } from "../../workers/agent/http/status-socket.ts";
+import { serveStatus, serveVolumeUse } from "../../workers/agent/http/status-socket.ts";
 import { Harness } from "./harness.ts";
 
 function newFolder(): string {
@@ -17,13 +17,13 @@ function newFolder(): string {
 }
 
 async function show(readStatus: () => Promise<LocalStatus>) {
-  const socketPath = join(newFolder(), "status.sock");
-  const server = serveStatus(socketPath, readStatus);
+  const runtimeDir = newFolder();
+  const server = serveStatus(join(runtimeDir, "status.sock"), readStatus);
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const cli = new Harness();
   const context = cli.context();
-  await showLocalNode(context, { name: "pi1", socketPath, json: false });
+  await showLocalNode(context, { name: "pi1", runtimeDir }, false);
   return [context.process.exitCode ?? 0, cli.stdout];
 }
 
@@ -53,4 +53,32 @@ test("the status of a node is an error if its agent gives no answer", async () =
   await expect(show(() => Promise.reject(new Error("broken")))).rejects.toThrow(
     "agent of the node pi1 does not answer",
   );
+});
+
+const WAITING = { name: "shop_data", service: "shop_db", reason: "waits for n3" };
+
+test.each([true, false])(
+  "the status of a node names the command that ends a wait only if it works (%s)",
+  async (canUse) => {
+    const waitingVolumes = [{ ...WAITING, canUse }];
+    const [, text] = await show(async () => ({ isConnected: false, gateways: [], problems: [], waitingVolumes }));
+    expect(text).toContain("shop_db waits for n3");
+    expect(String(text).includes("sudo davit volume use shop_data --node pi1")).toBe(canUse);
+  },
+);
+
+test("volume use on a node succeeds only if the agent has ended a wait", async () => {
+  const node = { name: "pi1", runtimeDir: newFolder() };
+  const waits = [
+    { ...WAITING, canUse: true },
+    { ...WAITING, name: "old", canUse: false },
+  ];
+  const server = serveVolumeUse(join(node.runtimeDir, "use-volume.sock"), (volume) =>
+    waits.filter(({ name }) => name === volume),
+  );
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const use = (volume: string) => useLocalVolume(new Harness().context(), node, volume);
+  expect([await use("shop_data"), await use("mistyped")]).toEqual([true, false]);
+  await expect(use("old")).rejects.toMatchObject({ code: "conflict" });
 });

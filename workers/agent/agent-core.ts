@@ -28,6 +28,7 @@ import type { RunningFunction } from "./network/activator/service-activity.ts";
 import { type NetworkInput, NetworkStages } from "./network/network-driver.ts";
 import { endpointsOf, meshOf, networkView, withEndpointStates } from "./network/network-view.ts";
 import { preferOwnSite } from "./network/site-preference.ts";
+import { DataConfirmation, loadSupersededData } from "./peers/data-confirmation.ts";
 import { type PeerDeps, Peers } from "./peers/peers.ts";
 import type { AgentPlan } from "./plan/types.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
@@ -64,6 +65,7 @@ type LoadedStores = {
   readonly runs: RunStore;
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
+  readonly superseded: ReadonlyMap<string, string>;
 };
 
 type NetworkFacts = Pick<Welcome["node"], "networkError" | "reachedGateways">;
@@ -86,6 +88,7 @@ export class AgentCore implements SharedSessionState {
   readonly runs: RunStore;
   readonly engineView: EngineView;
   readonly lightSleep: LightSleep | undefined;
+  readonly dataConfirmation: DataConfirmation;
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
@@ -125,6 +128,7 @@ export class AgentCore implements SharedSessionState {
     this.#readyTasks = new ReadyTasks(loaded.assignments, loaded.runs);
     this.engineView = new EngineView(ports.engine, identity.clusterId);
     this.#network = this.#createNetworkStages(ports);
+    this.dataConfirmation = this.#createDataConfirmation(ports, loaded);
     this.#peers = ports.peers === undefined ? undefined : this.#createPeers(ports, ports.peers);
     this.#fence = new TaskFence({
       ...ports,
@@ -172,6 +176,7 @@ export class AgentCore implements SharedSessionState {
       createPortOwnerLookup: ports.portOwners,
       connections: ports.connectionCounter,
       leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
+      dataWaitReason: (task) => this.dataConfirmation.waitReasonOf(task),
       watchdog: ports.watchdog,
       fence: this.#fence,
       containerNetwork: ports.containerNetwork,
@@ -184,6 +189,26 @@ export class AgentCore implements SharedSessionState {
       onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),
       onPlanned: (plan) => this.#onPlanned(plan),
     });
+  }
+
+  #createDataConfirmation(ports: AgentPorts, { superseded }: LoadedStores): DataConfirmation {
+    return new DataConfirmation(
+      {
+        ...ports,
+        nodeId: this.nodeId,
+        tasks: () => [...this.assignments.tasks.values()],
+        isRunning: ({ taskId }) =>
+          this.engineView.containers.some(
+            ({ labels, state }) => labels["davit.task"] === taskId && state === "running",
+          ),
+        nodes: () => meshOf(this.routes.sections)?.nodes,
+        confirmedBootMs: () => this.lease.confirmedBootMs,
+        hasCoordinator: () => this.hasCoordinator,
+        askPeers: (volumes) => this.#peers?.askAboutData(volumes) ?? [],
+        onChange: () => this.#reconciler.wake(),
+      },
+      superseded,
+    );
   }
 
   #createLightSleep(freezer: Freezer): LightSleep {
@@ -214,6 +239,7 @@ export class AgentCore implements SharedSessionState {
 
   #onLeaseConfirmed(): void {
     this.#fence.renewDeadlines();
+    this.dataConfirmation.onConfirmed();
     if ([...this.assignments.tasks.values()].some((assignment) => assignment.leaseMs !== undefined))
       this.#reconciler.wake();
   }
@@ -247,6 +273,8 @@ export class AgentCore implements SharedSessionState {
       randomFraction: () => random.fraction(),
       hasCoordinatorLease: () => this.lease.isValid,
       readyTaskIds: () => this.readyTaskIds,
+      answerAboutData: (volumes) => this.dataConfirmation.answer(volumes),
+      onDataAnswer: (peer, answer) => this.dataConfirmation.recordAnswer(peer, answer),
       endpoints: () => endpointsOf(this.routes.sections),
       onChange: () => this.#network.wake(),
     });
@@ -294,7 +322,7 @@ export class AgentCore implements SharedSessionState {
   /** Loads the state that the previous agent process stored. Rejects if a state file cannot be read. */
   static async load(ports: AgentPorts, identity: AgentIdentity): Promise<AgentCore> {
     const { disk, clock, log, hasher, cipher } = ports;
-    const [epochs, lease, assignments, routes, runs, configs, secrets] = [
+    const [epochs, lease, assignments, routes, runs, configs, secrets, superseded] = [
       await EpochStore.load(disk),
       await LeaseStore.load(disk, clock, log),
       await AssignmentStore.load(disk),
@@ -302,8 +330,9 @@ export class AgentCore implements SharedSessionState {
       await RunStore.load(disk, identity.bootId),
       await ConfigStore.load(disk, hasher),
       await SecretStore.load(disk, cipher),
+      await loadSupersededData(disk),
     ];
-    return new AgentCore(ports, identity, { epochs, lease, assignments, routes, runs, configs, secrets });
+    return new AgentCore(ports, identity, { epochs, lease, assignments, routes, runs, configs, secrets, superseded });
   }
 
   /**
@@ -329,6 +358,7 @@ export class AgentCore implements SharedSessionState {
     this.#outage.stop();
     this.#network.stop();
     this.#peers?.stop();
+    this.dataConfirmation.stop();
     this.#ports.activity?.stop();
   }
 
@@ -415,6 +445,11 @@ export class AgentCore implements SharedSessionState {
 
   get isConnected(): boolean {
     return this.#session !== undefined;
+  }
+
+  /** Whether a coordinator has a session, and has renewed the node's lease in time. */
+  get hasCoordinator(): boolean {
+    return this.isConnected && this.lease.isValid;
   }
 
   /**
@@ -571,6 +606,7 @@ export class AgentCore implements SharedSessionState {
   #onPlanned({ unconvergedTaskIds }: AgentPlan): void {
     this.#publishReadiness();
     this.lightSleep?.update();
+    this.dataConfirmation.update();
     this.#appliedVersions.onPlanned(unconvergedTaskIds);
     const containersOf = (taskId: string) =>
       this.engineView.containers.filter(({ labels }) => labels["davit.task"] === taskId);

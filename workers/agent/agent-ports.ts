@@ -1,7 +1,7 @@
 // Defines the agent's dependencies (ports) and its identity.
 
 import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
-import type { TaskOwner } from "../../src/core/model/data-history.ts";
+import type { DataHistory, TaskOwner } from "../../src/core/model/data-history.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../src/ports/container-engine.ts";
@@ -65,6 +65,8 @@ export type AgentPorts = {
     | undefined;
   /** Called after a task's container has stopped: records that the task no longer uses the volumes. Never rejects. */
   readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
+  /** Returns the history of a volume's data on this node, if it has one. */
+  readonly readHistory?: ((volume: string) => Promise<DataHistory | undefined>) | undefined;
   /** Keeps the logs of removed containers. If absent, a log is deleted with its container. */
   readonly logStore?: LogStore;
   readonly readNodeInfo: () => Promise<Welcome["node"]>;

@@ -84,8 +84,7 @@ import { ARCHIVE_DIRECTORY } from "./logs/archive-files.ts";
 import { LogArchive } from "./logs/log-archive.ts";
 import type { MeshRoutes } from "../../src/core/model/routes.ts";
 import { JoinTunnel } from "./http/join-tunnel.ts";
-import { readLocalStatus, serveStatus } from "./http/status-socket.ts";
-import { STATUS_SOCKET_NAME } from "../../src/core/protocol/local-status.ts";
+import { serveLocalCommands } from "./http/status-socket.ts";
 import { storeJoinedMesh } from "./network/mesh/join-mesh.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { StagedImages } from "./images/staged-images.ts";
@@ -198,7 +197,7 @@ async function serve(paths: AgentPaths): Promise<number> {
     stagedImages: new StagedImages(`${paths.stateDir}/staged-images`, images, core.clock),
     joins: createJoinTunnel(paths, groupId),
   });
-  const statusServer = serveStatus(`${paths.runtimeDir}/${STATUS_SOCKET_NAME}`, () => readLocalStatus(core));
+  const localServers = serveLocalCommands(paths.runtimeDir, core);
   const stopRequest = createStopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
@@ -223,7 +222,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   diskRecovery.stop();
   controlServer.stop(true);
   httpServer.close();
-  statusServer.close();
+  for (const server of localServers) server.close();
   await core.close();
   return 0;
 }
@@ -292,6 +291,7 @@ async function createComponents(
       folders,
       listStoredImages: () => images.list(),
       checkAndRecordVolumeUse: (volumes, owner) => volumeStore.admitTask(volumes, owner),
+      readHistory: (volume) => volumeStore.readHistory(volume),
       releaseTask: (volumes) => volumeStore.releaseTask(volumes),
       logStore,
       issuerKeys,

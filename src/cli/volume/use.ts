@@ -15,6 +15,7 @@ import {
   type SameMoment,
 } from "../../core/volumes/same-moment.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
+import { nodeWithoutCoordinator, useLocalVolume } from "../node/local-node.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { renderLastUse, withNotes } from "./copy-labels.ts";
@@ -29,7 +30,7 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
   docs: {
     brief: "bring back an old copy of a volume, or data that was replaced",
     fullDescription:
-      "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
+      "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune. While no coordinator answers, run it on NODE itself to start services that wait there after a reboot.",
   },
   parameters: {
     positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
@@ -42,8 +43,9 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
     aliases: { y: "yes" },
   },
   async func({ node, yes, ...waitFlags }, ref) {
+    const volumesBefore = await listVolumesOrUseLocally(this, ref, node);
+    if (volumesBefore === undefined) return;
     const client = await this.client();
-    const volumesBefore = await client("GET /v1/volumes");
     const used = await client("GET /v1/volumes/{ref}", { ref });
     const isGuarded = await hasDataGuards(client);
     const effects = await (isGuarded ? readEffects : deriveEffects)(client, volumesBefore, used, node);
@@ -78,6 +80,22 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
     await waitForServicesOf(this, volume.id, waitFlags);
   },
 });
+
+/** Returns undefined if no coordinator answers, and this machine's agent has carried out the command instead. */
+async function listVolumesOrUseLocally(
+  context: CliContext,
+  ref: string,
+  node: string | undefined,
+): Promise<readonly VolumeView[] | undefined> {
+  try {
+    const client = await context.client();
+    return await client("GET /v1/volumes");
+  } catch (error) {
+    const local = nodeWithoutCoordinator(context, error);
+    if (local !== undefined && local.name === node && (await useLocalVolume(context, local, ref))) return undefined;
+    throw error;
+  }
+}
 
 /** First moves replaced data to its volume's node, if the coordinator requires that. Returns undefined after Ctrl-C. */
 async function requestUse(

@@ -3,6 +3,7 @@
 // an unchanged section.
 
 import { isOnHoldFor } from "../../core/facts/blocked-volumes.ts";
+import { otherCopiesOf } from "../../core/facts/other-copies.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
@@ -92,12 +93,17 @@ export class AssignmentDocuments {
 
 /**
  * Returns what can change in the assignment of a task's volume: the pin (the record that says which nodes have the
- * data), and whether the volume is on hold.
+ * data), whether the volume is on hold, and its other copies.
  */
 function volumeFactsOf(state: State, task: Task, volumeName: string): readonly unknown[] {
   for (const volume of state.volume.values())
-    if (volume.name === volumeName) return [state.volumePin.get(volume.id), isOnHoldFor(state, volume, task)];
-  return [undefined, false];
+    if (volume.name === volumeName)
+      return [
+        state.volumePin.get(volume.id),
+        isOnHoldFor(state, volume, task),
+        JSON.stringify(otherCopiesOf(state, volume, task)),
+      ];
+  return [undefined, false, undefined];
 }
 
 /**

@@ -321,19 +321,24 @@ export class NodeTaskIndex {
     const affectedNodes = new Set<NodeId>();
     const serviceIds = new Set<string>();
     for (const change of changes) {
+      const key = change.op === "put" ? change.record.id : change.id;
       switch (change.kind) {
         case "task":
           this.#trackTask(change, affectedNodes);
           break;
         case "node":
-          affectedNodes.add(asId(change.op === "put" ? change.record.id : change.id));
+          affectedNodes.add(asId(key));
           break;
         // The ports that an agent watches follow the routes of the service's current version.
         case "service":
           if (change.op === "put") serviceIds.add(change.record.id);
           break;
+        // All four have a volume's ID as their key.
+        case "volume":
         case "volumePin":
-          if (change.op === "put") for (const id of change.record.nodeIds) affectedNodes.add(id);
+        case "volumeReplica":
+        case "volumeBackup":
+          for (const id of state.volumePin.get(key)?.nodeIds ?? []) affectedNodes.add(id);
           break;
         // Every node's assignments contain the cluster's limits on logs.
         case "cluster":

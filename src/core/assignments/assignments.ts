@@ -3,6 +3,7 @@
 
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-volumes.ts";
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
+import { otherCopiesOf } from "../facts/other-copies.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
@@ -284,7 +285,9 @@ function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTempl
       ...(mustExist || parts === undefined ? {} : { parts }),
       // `lineage` identifies the version of the data that the task must get. `hadHistory` makes the agent refuse a
       // volume that Docker has created again. `checksDriver` makes it refuse a volume with another driver or options.
-      ...(lineage !== undefined && nodeIds.includes(nodeId) ? { lineage } : {}),
+      ...(lineage !== undefined && nodeIds.includes(nodeId)
+        ? { lineage, otherCopies: otherCopiesOf(state, volume, task) }
+        : {}),
       ...(hadHistoryOn(state, volume, nodeId) && { hadHistory: true }),
       ...(hadGenerationOn(state.volumePin.get(volume.id), nodeId) && { hadGeneration: true }),
       ...(volume.checksDriver && { checksDriver: true }),

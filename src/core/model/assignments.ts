@@ -116,6 +116,18 @@ export type VolumeAssignment = {
   readonly checksDriver?: true;
   /** Set while another node may have newer data. A running task continues, but a task that is down does not start. */
   readonly isOnHold?: true;
+  /** Set together with `lineage`, except by davit 0.3.0. */
+  readonly otherCopies?: OtherCopies;
+};
+
+/** Where a volume could come into use while the node with its data is off. */
+export type OtherCopies = {
+  /** The other nodes with a second copy, an old copy, or other data under the volume's name. */
+  readonly nodeIds: readonly NodeId[];
+  /** A backup can be restored on any node. */
+  readonly hasBackup?: true;
+  /** The node whose copy davit may promote by itself. */
+  readonly autoPromoteNodeId?: NodeId;
 };
 
 /** The settings of the node itself. One section, with the key "node". */

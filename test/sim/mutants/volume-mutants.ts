@@ -118,9 +118,9 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a rebooted node starts a task on superseded data",
-    in: "confirmationWaitReason",
-    find: "uptimeMs >= MAX_CONFIRMATION_WAIT_MS",
-    replace: "true",
+    in: "dataWaitOf",
+    find: "supersededOn !== undefined",
+    replace: "false",
     actions: ["lose node"],
   },
   {

@@ -3,7 +3,7 @@
 //
 // D1: every write is on some disk or in some backup, unless a command named its data or its only disk was lost.
 // D2: a new task finds all writes of the task before it, unless a user has chosen other data in between. A task that
-//     such a choice has superseded does not start again right after its host boots.
+//     a copy or backup superseded while its host was off stays down, unless nobody could be asked and no `auto_promote` is set.
 // D3: a backup never pushes out one with writes that it lacks.
 // D5: a move, an import or a restore is not tried again after its third failure.
 
@@ -22,8 +22,18 @@ import { type SimSnapshot, type VolumeModel, volumesOf } from "./volume-model.ts
 const CHOICE_EVENTS = new Set(["volume.promoted", "volume.forgotten", "volume.removed"]);
 const COUNTED_EVENTS = /^(volume\.(promoted|moved|imported|copied|backed_up|conflict|transfer_ended)|service\.asleep)$/;
 
-/** A host that boots waits at least this long for a coordinator. */
-const CONFIRMATION_WAIT_MS = 50_000;
+/** A host has been able to answer another one if nothing has been in its way for this long. */
+const ANSWER_TIME_MS = 10_000;
+
+/** A task whose host was off when `volume` came into use on `successor`. */
+type SupersededTask = {
+  readonly host: Host;
+  readonly volume: string;
+  readonly successor: Host;
+  readonly isAutomatic: boolean;
+  /** When the host with the newer data was last seen unable to answer. */
+  silentAtMs: number;
+};
 
 /** The data that the newest task of a volume got. `writes` is the folder's own list, so it grows with it. */
 type CurrentData = { readonly host: Host; readonly writes: readonly string[]; readonly isDestroyed?: true };
@@ -31,6 +41,8 @@ type CurrentData = { readonly host: Host; readonly writes: readonly string[]; re
 export class DataChecks extends BaseObserver {
   /** How often each event about volumes and sleep has happened, by its type. */
   readonly eventCounts = new Map<string, number>();
+  /** Called when a volume comes into use while the host of its earlier task is off. */
+  onSuperseded: () => void = () => {};
   readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
   readonly #model: VolumeModel;
@@ -47,10 +59,9 @@ export class DataChecks extends BaseObserver {
   readonly #choiceNumbers = new Map<string, number>();
   /** The host and the volumes of each task that has started. */
   readonly #taskPlaces = new Map<string, { readonly host: Host; readonly volumes: readonly string[] }>();
-  /** For each task whose host was off when its volume came into use on another host: when that happened. */
-  readonly #supersededAtMs = new Map<string, number>();
-  /** The tasks in `#supersededAtMs` that have not started since. A restore of the coordinator does not excuse them. */
-  readonly #supersededTaskIds = new Set<string>();
+  readonly #superseded = new Map<string, SupersededTask>();
+  /** The volumes whose last choice was the promotion of their second copy. */
+  readonly #promoted = new Set<string>();
   /** The failed attempts of each transfer. A coordinator that is killed may lose the record of its last one. */
   readonly #failureCounts = new WeakMap<RunningCoordinator, Map<string, Set<number | undefined>>>();
 
@@ -64,6 +75,7 @@ export class DataChecks extends BaseObserver {
 
   /** Checks D1. */
   poll(): void {
+    this.#noteSilentHosts();
     const existing = this.#existingWrites();
     for (const [write, volume] of this.#required)
       if (!existing.has(write))
@@ -77,6 +89,7 @@ export class DataChecks extends BaseObserver {
       if (change.kind === "volumeTransfer" && change.op === "put" && change.record.lastError !== undefined)
         this.#attemptFailed(coordinator, change.record);
     for (const { type, subject } of events) if (CHOICE_EVENTS.has(type)) this.userChose(subject.name);
+    for (const { type, subject } of events) if (type === "volume.promoted") this.#promoted.add(subject.name);
     // Bringing back replaced data also switches the other volumes of its services, and davit must say so.
     if (events.some(({ type }) => type === "volume.imported"))
       for (const { type, subject } of events) if (type === "volume.located") this.userChose(subject.name);
@@ -112,33 +125,55 @@ export class DataChecks extends BaseObserver {
           `${container.name} starts on ${host.name} without ${missing.length} writes of ${name} from ${previous?.host.name}`,
       );
       this.#current.set(name, { host, writes });
-      for (const [otherId, other] of this.#taskPlaces)
-        if (!other.host.isUp && other.volumes.includes(name)) {
-          this.#supersededAtMs.set(otherId, this.#cluster.simulation.nowMs);
-          this.#supersededTaskIds.add(otherId);
-        }
+      this.#supersedeTasks(name, host, found);
     }
   }
 
-  /** A node cannot protect a volume of which its assignments do not yet say that it exists. */
-  #checkRestart(host: Host, taskId: string, container: SimContainer): void {
-    const { name, request } = container;
-    // So soon after a boot, a task starts only if a coordinator has let it.
-    const isConfirmed = this.#supersededTaskIds.delete(taskId) && host.clock.bootMs() < CONFIRMATION_WAIT_MS;
-    const hasOtherData = (volume: string): boolean => {
-      const current = this.#current.get(volume);
-      return current !== undefined && current.host !== host && current.isDestroyed !== true;
-    };
-    const sinceMs = this.#cluster.simulation.nowMs - (this.#supersededAtMs.get(taskId) ?? -Infinity);
-    const isSuperseded = sinceMs < CONFIRMATION_WAIT_MS || (isConfirmed && volumesOf(container).some(hasOtherData));
-    if (isSuperseded && request?.task.volumes.some(({ mustExist, lineage }) => mustExist && lineage))
-      this.#findings.report("D2", `${name} starts again after a reboot, on superseded data`);
+  #supersedeTasks(volume: string, successor: Host, writes: ReadonlySet<string>): void {
+    const { state } = this.#cluster;
+    const { copy } = [...state.volume.values()].find(({ name }) => name === volume) ?? {};
+    const isAutomatic = this.#promoted.has(volume) && copy?.promoteMs !== undefined;
+    const countBefore = this.#superseded.size;
+    for (const [taskId, { host, volumes }] of this.#taskPlaces) {
+      if (host.isUp || !volumes.includes(volume) || this.#superseded.has(taskId)) continue;
+      const oldWrites = this.#model.diskOf(host).writesOf(volume) ?? [];
+      const isCopy = this.#promoted.has(volume) || oldWrites.some((write) => writes.has(write));
+      if (isCopy) this.#superseded.set(taskId, { host, volume, successor, isAutomatic, silentAtMs: -Infinity });
+    }
+    if (this.#superseded.size > countBefore) this.onSuperseded();
+  }
+
+  #noteSilentHosts(): void {
+    const { network, nowMs } = this.#cluster.simulation;
+    for (const task of this.#superseded.values()) {
+      const { host = task.successor } = this.#current.get(task.volume) ?? {};
+      const way = [task.host.address, host.address];
+      const isCut = task.host.isUp && !(network.isOpen(way) && network.isOpen(way.toReversed()));
+      const isSilent = isCut || host.core === undefined || !host.engine.daemon.isAlive;
+      task.silentAtMs = Math.max(isSilent ? nowMs : task.silentAtMs, host.disturbedMs);
+    }
+  }
+
+  #checkRestart(host: Host, taskId: string, { name, request }: SimContainer): void {
+    this.#noteSilentHosts();
+    const task = this.#superseded.get(taskId);
+    this.#superseded.delete(taskId);
+    const current = task && this.#current.get(task.volume);
+    if (task === undefined || current === undefined || current.host === host || current.isDestroyed === true) return;
+    // A node cannot protect a volume of which its assignments do not yet say that it exists.
+    if (request?.task.volumes.some(({ mustExist, lineage }) => mustExist && lineage) !== true) return;
+    const couldAsk =
+      Number.isFinite(host.core?.lease.confirmedBootMs) ||
+      this.#cluster.simulation.nowMs - task.silentAtMs > ANSWER_TIME_MS;
+    if (couldAsk || task.isAutomatic)
+      this.#findings.report("D2", `${name} starts again after a reboot, although ${current.host.name} has newer data`);
   }
 
   /** The next task of the volume may start from any data. */
   userChose(volume: string): void {
     this.#choiceNumbers.set(volume, ++this.#counter);
     this.#current.delete(volume);
+    this.#promoted.delete(volume);
   }
 
   /** A user has given up a host. A coordinator that is restored cannot learn what data it has. */
@@ -149,7 +184,6 @@ export class DataChecks extends BaseObserver {
 
   /** A restored coordinator knows nothing of data that is gone or given up. */
   coordinatorRestored(): void {
-    this.#supersededAtMs.clear();
     for (const [name, data] of this.#current) if (data.isDestroyed === true) this.userChose(name);
   }
 

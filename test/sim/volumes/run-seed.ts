@@ -29,10 +29,18 @@ const FAULT_PHASE_MS = 240_000;
 const LONG_FAULT_PHASE_MS = 480_000;
 const RECOVERY_DEADLINE_MS = 400_000;
 const RECOVERY_STEP_MS = 10_000;
+/** Long enough for a host with superseded data to boot, and to stop waiting for a coordinator. */
+const COORDINATOR_OUTAGE_MS = 120_000;
 const CHECK_INTERVAL_MS = 5_000;
 /** The faults that can interrupt work on data. The other simulation covers the rest. */
 const DATA_FAULTS =
   /^(node (cut|isolated)|coordinator (isolated|killed|stopped|paused|loses)|agent (killed|restarted|paused)|host (loses|shut)|engine (restarted|away)|container (dies|removed)|coordinator's disk|wall clock)/;
+
+export const BACKUP = {
+  repository: "s3:https://s3.test/backups",
+  schedule: { cron: "* * * * *", timezone: "UTC" },
+  keep: { last: 2 },
+};
 
 export function runVolumeSeed(options: RunOptions): RunResult {
   const run = new VolumeRun(options);
@@ -56,13 +64,31 @@ function randomStack(name: string, chance: SeededRandom): StackSpec {
   const helpers = hasHelper ? [serviceOf(name, "helper", { replicas: 1, volume: `${name}_data` })] : [];
   const stack = stackOf(name, [{ ...service, template, ...sleep }, ...helpers]);
   const copy = { everyMs: 60_000, ...(chance.happens(0.4) && { promoteMs: 3_600_000 }) };
-  const backup = {
-    repository: "s3:https://s3.test/backups",
-    schedule: { cron: "* * * * *", timezone: "UTC" },
-    keep: { last: 2 },
-  };
-  const settings = { ...(chance.happens(0.7) && { copy }), ...(chance.happens(0.6) && { backup }) };
+  const settings = { ...(chance.happens(0.7) && { copy }), ...(chance.happens(0.6) && { backup: BACKUP }) };
   return { ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, ...settings })) };
+}
+
+/** Returns a function that gives the clients of the coordinator that started last. */
+export function addVolumeControllers(
+  cluster: Cluster,
+  model: VolumeModel,
+  checks: DataChecks,
+): () => SimVolumeClients | undefined {
+  const { machine } = cluster;
+  let clients: SimVolumeClients | undefined;
+  machine.moreControllers = (context, lifetime) => {
+    clients = new SimVolumeClients(cluster, model, checks, lifetime);
+    const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
+    const { all, stagingCleanup } = createVolumeControllers(context, clients, {
+      commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
+      decrypt: (encrypted) => encrypted,
+      recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
+      newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
+    });
+    clients.stagingCleanup = stagingCleanup;
+    return all;
+  };
+  return () => clients;
 }
 
 class VolumeRun {
@@ -74,7 +100,6 @@ class VolumeRun {
   readonly #faults: FaultInjector;
   readonly #chance: SeededRandom;
   readonly #recoveredServiceIds = new Set<string>();
-  #clients: SimVolumeClients | undefined;
 
   constructor({ seed, nodes, isTraced = false, actions, faults = actions && [] }: RunOptions) {
     const chance = new SeededRandom(`volumes ${seed}`);
@@ -84,7 +109,7 @@ class VolumeRun {
       isTraced,
       hasOldAgents: false,
     });
-    const { simulation, machine } = cluster;
+    const { simulation } = cluster;
     simulation.peerIntervalMs = 30_000;
     const findings = new ViolationRecorder(() => simulation.nowMs);
     const model = new VolumeModel(cluster);
@@ -99,17 +124,12 @@ class VolumeRun {
       if (/invariant broken|the plan does not converge/.test(`${message} ${reason}`))
         findings.report("broken", `${who}: ${message}: ${reason}`);
     };
-    machine.moreControllers = (context, lifetime) => {
-      this.#clients = new SimVolumeClients(cluster, model, checks, lifetime);
-      const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
-      const { all, stagingCleanup } = createVolumeControllers(context, this.#clients, {
-        commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
-        decrypt: (encrypted) => encrypted,
-        recoveryKey: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE",
-        newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
-      });
-      this.#clients.stagingCleanup = stagingCleanup;
-      return all;
+    const clients = addVolumeControllers(cluster, model, checks);
+    const outages = new SeededRandom(`outages ${seed}`);
+    checks.onSuperseded = () => {
+      if (!outages.happens(0.6)) return;
+      simulation.scheduler.after(0, undefined, () => cluster.machine.powerOff());
+      simulation.scheduler.after(COORDINATOR_OUTAGE_MS, undefined, () => cluster.machine.powerOn());
     };
     const stacks = ["shop", "wiki"].slice(chance.below(2)).map((name) => randomStack(name, chance));
     const part = chance.oneOf(0.1, 0.25, 0.5);
@@ -123,7 +143,7 @@ class VolumeRun {
       findings,
       stacks,
       actions,
-      clients: () => this.#clients,
+      clients,
     });
     this.#faults = new FaultInjector(cluster, kinds, new UntrustedClients(findings, cluster));
     [this.#cluster, this.#findings, this.#model, this.#checks, this.#chance] = [

@@ -48,6 +48,7 @@ export class VolumeModel extends BaseObserver {
           disk.entries.has(name) || disk.put(name, [], hasLabels ? { "davit.cluster": CLUSTER_ID } : {}),
       };
       host.admitTask = (volumes, owner) => this.storeOf(host).admitTask(volumes, owner);
+      host.readHistory = (name) => this.storeOf(host).readHistory(name);
       host.releaseTask = (volumes) => this.storeOf(host).releaseTask(volumes);
     }
   }

@@ -73,6 +73,7 @@ export class Host implements NetworkMachine {
   /** Set by the simulation of volumes, which gives the agent a volume store. */
   admitTask: AgentPorts["checkAndRecordVolumeUse"];
   releaseTask: AgentPorts["releaseTask"];
+  readHistory: AgentPorts["readHistory"];
   isMemoryLow = false;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
@@ -246,6 +247,7 @@ export class Host implements NetworkMachine {
         watchdog: this.watchdog,
         checkAndRecordVolumeUse: this.admitTask,
         releaseTask: this.releaseTask,
+        readHistory: this.readHistory,
         portOwners: () => () => undefined,
         containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),

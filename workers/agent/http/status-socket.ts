@@ -1,29 +1,54 @@
-// Answers `davit status` on the node's own host. Somebody at a device can so find out why it is offline, although no
-// coordinator can be asked. Only root may connect.
+// Answers `davit status` and `davit volume use` on the node's own host. Somebody there can so find out why the node is
+// offline, and start tasks that wait for their data, although no coordinator can be asked. Only root may connect.
 
 import { chmodSync, rmSync } from "node:fs";
-import { createServer, type Server } from "node:net";
+import { createServer, type Server, type Socket } from "node:net";
 import { edgeSiteOf, gatewaysFor } from "../../../src/core/mesh/paths.ts";
 import { CONDITION_NAMES, describeCondition } from "../../../src/core/model/node-conditions.ts";
-import type { LocalStatus } from "../../../src/core/protocol/local-status.ts";
+import {
+  type LocalStatus,
+  STATUS_SOCKET_NAME,
+  USE_VOLUME_SOCKET_NAME,
+  type WaitingVolume,
+} from "../../../src/core/protocol/local-status.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { answersDirectly } from "../network/check/measure.ts";
 import { meshOf } from "../network/network-view.ts";
 import { runOnHost } from "../network/run-command.ts";
 
+export function serveLocalCommands(runtimeDir: string, core: AgentCore): readonly Server[] {
+  return [
+    serveStatus(`${runtimeDir}/${STATUS_SOCKET_NAME}`, () => readLocalStatus(core)),
+    serveVolumeUse(`${runtimeDir}/${USE_VOLUME_SOCKET_NAME}`, (volume) => core.dataConfirmation.use(volume)),
+  ];
+}
+
 export function serveStatus(path: string, readStatus: () => Promise<LocalStatus>): Server {
-  rmSync(path, { force: true });
-  const server = createServer((socket) => {
-    socket.on("error", () => socket.destroy());
+  return listen(path, (socket) => {
     readStatus().then(
       (status) => socket.end(JSON.stringify(status)),
       () => socket.destroy(),
     );
   });
+}
+
+export function serveVolumeUse(path: string, use: (volume: string) => readonly WaitingVolume[]): Server {
+  return listen(path, (socket) => {
+    let text = "";
+    socket.setEncoding("utf8").on("data", (chunk: string) => {
+      text += chunk;
+      if (text.endsWith("\n")) socket.end(JSON.stringify(use(text.trim())));
+    });
+  });
+}
+
+function listen(path: string, serve: (socket: Socket) => void): Server {
+  rmSync(path, { force: true });
+  const server = createServer((socket) => serve(socket.on("error", () => socket.destroy())));
   return server.listen(path, () => chmodSync(path, 0o600));
 }
 
-export async function readLocalStatus(core: AgentCore): Promise<LocalStatus> {
+async function readLocalStatus(core: AgentCore): Promise<LocalStatus> {
   const mesh = meshOf(core.routes.sections);
   const self = mesh?.nodes.find(({ nodeId }) => nodeId === core.nodeId);
   const gateways = await Promise.all(
@@ -39,9 +64,10 @@ export async function readLocalStatus(core: AgentCore): Promise<LocalStatus> {
     return condition === undefined ? [] : [describeCondition(name, condition)];
   });
   return {
-    isConnected: core.isConnected && core.lease.isValid,
+    isConnected: core.hasCoordinator,
     site: mesh && edgeSiteOf(mesh, core.nodeId),
     gateways,
+    waitingVolumes: core.dataConfirmation.waitingVolumes,
     problems: networkError === undefined ? problems : [...problems, `network: ${networkError}`],
   };
 }

@@ -6,7 +6,14 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { type PeerHeartbeat, readFlag, readTextField } from "../../../src/core/protocol/peer-frames.ts";
+import {
+  type DataVersion,
+  type PeerDataAnswer,
+  type PeerHeartbeat,
+  readDataVersions,
+  readFlag,
+  readTextField,
+} from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
@@ -47,6 +54,8 @@ export type HealthPublisherContext = {
   readonly sign: (to: NodeId, challenge: string) => Promise<string>;
   /** Returns the ids of the ready tasks, or undefined while they are unknown. */
   readonly readyTaskIds: () => ReadonlySet<string> | undefined;
+  /** Tells whether this node knows of newer data than a peer has. */
+  readonly answerAboutData: (volumes: readonly DataVersion[]) => Promise<PeerDataAnswer>;
   /** Whether the peer's own report is valid, so that nothing suggests a fault between the two nodes. */
   readonly isLive: (peer: NodeId) => boolean;
   /** Whether this node is exchanging traffic with other nodes. */
@@ -158,6 +167,7 @@ class PeerConnection {
   #stream: PeerStream | undefined;
   #isAuthenticated = false;
   #isStopped = false;
+  #isAnswering = false;
   /** Whether the peer understands heartbeats, as stated in its last `challenge` frame. */
   #acceptsHeartbeats = true;
   #heartbeat: PeerHeartbeat = { type: "same" };
@@ -328,6 +338,7 @@ class PeerConnection {
       this.#areHeartbeatsRequested = readFlag(frame, "isOn");
       return this.#areHeartbeatsRequested ? this.sendHeartbeat() : undefined;
     }
+    if (frame.type === "dataQuestion" && this.#isAuthenticated) return void this.#answerAboutData(stream, frame);
     const nonce = frame.type === "challenge" ? readTextField(frame, "nonce") : undefined;
     if (nonce === undefined) return stream.close("the peer uses another protocol");
     this.#acceptsHeartbeats = readFlag(frame, "acceptsHeartbeats");
@@ -336,9 +347,23 @@ class PeerConnection {
     this.#context
       .sign(this.#peer.nodeId, nonce)
       .then((token) => {
-        if (this.#stream === stream) stream.send({ type: "speak", token, heartbeatsOnRequest: true });
+        if (this.#stream === stream)
+          stream.send({ type: "speak", token, heartbeatsOnRequest: true, answersAboutData: true });
       })
       .catch((error: unknown) => stream.close(reasonOf(error)));
+  }
+
+  /** Answers one question at a time. The peer repeats a question that gets no answer. */
+  async #answerAboutData(stream: PeerStream, frame: object): Promise<void> {
+    if (this.#isAnswering) return;
+    this.#isAnswering = true;
+    try {
+      stream.send(await this.#context.answerAboutData(readDataVersions(frame, "volumes")));
+    } catch (error) {
+      this.#context.log.debug("cannot answer a peer about data", { peer: this.#peer.name, reason: reasonOf(error) });
+    } finally {
+      this.#isAnswering = false;
+    }
   }
 
   #handleClose(stream: PeerStream, reason: string): void {

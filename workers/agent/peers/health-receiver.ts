@@ -2,13 +2,21 @@
 // token. The token and each report are acknowledged with a "heard" frame. A heartbeat ("same") repeats the last report.
 // This side asks for heartbeats ("watch"), and a peer says whose heartbeats it receives ("watching").
 // Streams, message sizes and rates are limited, so a compromised peer can do little more than send false reports about
-// its own tasks.
+// its own tasks, or claim to know of newer data while no coordinator is there.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { asId, isId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { PEER_SCOPE, parseReadyTasks, readFlag, readTextField } from "../../../src/core/protocol/peer-frames.ts";
+import {
+  type DataVersion,
+  PEER_SCOPE,
+  type PeerDataAnswer,
+  parseReadyTasks,
+  readDataVersions,
+  readFlag,
+  readTextField,
+} from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
@@ -34,6 +42,7 @@ export type HealthReceiverContext = {
   readonly onReport: (nodeId: NodeId, readyTaskIds: ReadonlySet<string>, mayBeQuiet: boolean) => void;
   /** Called when a peer says which node it watches. `previous` is the node that it named before. */
   readonly onWatching: (previous: NodeId | undefined) => void;
+  readonly onDataAnswer: (peer: MeshNode, answer: PeerDataAnswer) => void;
   /** Called for each connection from a peer's address, including test connections. */
   readonly onAccepted: (nodeId: NodeId) => void;
   /** Called when a peer has authenticated a new stream. */
@@ -82,6 +91,11 @@ export class HealthReceiver {
     for (const [id, stream] of this.#activeStreams) stream.requestHeartbeats(peers.has(id));
   }
 
+  /** Returns the peers that are too old for the question. */
+  askAboutData(volumes: readonly DataVersion[]): readonly NodeId[] {
+    return [...this.#activeStreams].flatMap(([id, stream]) => (stream.askAboutData(volumes) ? [] : [id]));
+  }
+
   /** Returns the node that a peer says it watches. */
   watchedBy(peer: NodeId): NodeId | undefined {
     return this.#activeStreams.get(peer)?.watchedNode;
@@ -111,6 +125,7 @@ class IncomingStream {
   #lastReport: ReadonlySet<string> | undefined;
   #hasHeartbeatsOnRequest = false;
   #areHeartbeatsRequested = false;
+  #answersAboutData = false;
   #watchedNode: NodeId | undefined;
   #reportCount = 0;
   #windowStartMs = 0;
@@ -158,6 +173,12 @@ class IncomingStream {
     this.#stream.send({ type: "watch", isOn });
   }
 
+  /** Returns false for an older agent, which cannot be asked. */
+  askAboutData(volumes: readonly DataVersion[]): boolean {
+    if (this.#answersAboutData) this.#stream.send({ type: "dataQuestion", volumes });
+    return this.#answersAboutData;
+  }
+
   close(reason: string): void {
     this.#stream.close(reason);
   }
@@ -167,6 +188,7 @@ class IncomingStream {
     if (this.#state === "unauthenticated" && frame.type === "speak") {
       this.#state = "authenticating";
       this.#hasHeartbeatsOnRequest = readFlag(frame, "heartbeatsOnRequest");
+      this.#answersAboutData = readFlag(frame, "answersAboutData");
       this.#authenticate(readTextField(frame, "token") ?? "").catch((error: unknown) =>
         this.#disconnect(reasonOf(error)),
       );
@@ -174,6 +196,7 @@ class IncomingStream {
     }
     if (this.#exceedsRateLimit()) return this.#disconnect("too many messages");
     if (this.#state === "authenticated" && frame.type === "watching") return this.#handleWatching(frame);
+    if (this.#state === "authenticated" && frame.type === "dataAnswer") return this.#handleDataAnswer(frame);
     const isHeartbeat = frame.type === "same" || frame.type === "";
     const report = this.#state === "authenticated" ? parseReadyTasks(frame) : undefined;
     const tasks = isHeartbeat ? this.#lastReport : report;
@@ -181,6 +204,15 @@ class IncomingStream {
     this.#lastReport = tasks;
     this.#context.onReport(this.#peer.nodeId, tasks, this.#hasHeartbeatsOnRequest);
     if (!isHeartbeat) this.#stream.send({ type: "heard" });
+  }
+
+  #handleDataAnswer(frame: object): void {
+    this.#context.onDataAnswer(this.#peer, {
+      type: "dataAnswer",
+      current: readDataVersions(frame, "current"),
+      superseded: readDataVersions(frame, "superseded"),
+      hasCoordinator: readFlag(frame, "hasCoordinator"),
+    });
   }
 
   #handleWatching(frame: object): void {

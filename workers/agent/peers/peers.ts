@@ -7,14 +7,14 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "../../../src/core/model/routes.ts";
-import { PEER_SCOPE } from "../../../src/core/protocol/peer-frames.ts";
+import { type DataVersion, PEER_SCOPE } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerLinks } from "../../../src/ports/peer-links.ts";
 import type { Signer, Verifier } from "../../../src/ports/signer.ts";
-import { HealthReceiver } from "./health-receiver.ts";
+import { HealthReceiver, type HealthReceiverContext } from "./health-receiver.ts";
 import { PeerHealth } from "./peer-health.ts";
-import { HealthPublisher } from "./health-publisher.ts";
+import { HealthPublisher, type HealthPublisherContext } from "./health-publisher.ts";
 import { MeshTraffic } from "./mesh-traffic.ts";
 import { planWatching, ringAfter } from "./watch-plan.ts";
 
@@ -49,6 +49,8 @@ export type PeersContext = PeerDeps & {
   readonly readyTaskIds: () => ReadonlySet<string> | undefined;
   /** Returns the endpoints in the current routes. */
   readonly endpoints: () => readonly Endpoint[];
+  readonly answerAboutData: HealthPublisherContext["answerAboutData"];
+  readonly onDataAnswer: HealthReceiverContext["onDataAnswer"];
   /** Called when an endpoint's state has changed. */
   readonly onChange: () => void;
 };
@@ -98,6 +100,7 @@ export class Peers {
         this.#notifyIfChanged();
         this.#updateWatching();
       },
+      onDataAnswer: context.onDataAnswer,
       onWatching: (previous) => this.#updateWatching(previous),
       onAccepted: (peer) => this.#publisher.recordIncomingConnection(peer),
       onConnected: (peer) => this.#publisher.testStream(peer),
@@ -114,6 +117,7 @@ export class Peers {
       dial: (address) => links.dial(address),
       sign: (to, challenge) => signer.sign(claimsFor(nodeId, to, challenge, clock.nowMs())),
       readyTaskIds,
+      answerAboutData: context.answerAboutData,
       isLive: (peer) => this.#health.hasValidReport(peer, clock.bootMs()),
       hasTraffic: () => this.#traffic.isActive(clock.bootMs()),
     });
@@ -136,6 +140,11 @@ export class Peers {
     this.#publisher.setPeers(peers);
     this.#timer ??= clock.after(0, () => void this.#runInterval());
     this.routesChanged();
+  }
+
+  /** Asks the connected peers whether they know of newer data. Returns those whose agents are too old to answer. */
+  askAboutData(volumes: readonly DataVersion[]): readonly NodeId[] {
+    return this.#receiver.askAboutData(volumes);
   }
 
   get unreachablePeers(): readonly NodeId[] {

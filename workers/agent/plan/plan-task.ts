@@ -10,7 +10,7 @@ import { containerRequest } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
 import { planPorts } from "./ports.ts";
-import { CONFIRMATION_CHECK_MS, confirmationWaitReason, holdWaitReason } from "./plan-confirmation.ts";
+import { holdWaitReason } from "./plan-hold.ts";
 import { planDrain } from "./plan-drain.ts";
 import { downloadReasonChange } from "./reasons.ts";
 import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
@@ -357,14 +357,10 @@ function planCreatedContainer(
     const prepared = advanceRun(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
     return { run: prepared, operations: [], isConverged: true };
   }
-  const reason = leaseWaitReason(input, assignment) ?? holdWaitReason(assignment, containers);
+  const reason =
+    leaseWaitReason(input, assignment) ?? holdWaitReason(assignment, containers) ?? input.dataWaitReason(assignment);
   if (reason !== undefined)
     return { run: advanceRun(run, "ready", input.nowMs, { reason }), operations: [], isConverged: true };
-  const confirmationReason = confirmationWaitReason(input, assignment);
-  if (confirmationReason !== undefined) {
-    const waiting = advanceRun(run, "ready", input.nowMs, { reason: confirmationReason });
-    return { run: waiting, operations: [], isConverged: true, wakeAtMs: input.nowMs + CONFIRMATION_CHECK_MS };
-  }
   // The container may have been created before a reboot. Record the current boot, so that a later exit is not
   // attributed to that reboot.
   const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };

@@ -179,8 +179,8 @@ export type PlanInput = {
   readonly busyResourceKeys: ReadonlySet<string>;
   readonly describePortOwner: DescribePortOwner;
   readonly bootId: string;
-  /** The time since this agent process started. */
-  readonly uptimeMs: number;
+  /** Returns why a task waits for the confirmation that its data is current, or undefined if it does not. */
+  readonly dataWaitReason: (task: TaskAssignment) => string | undefined;
   readonly nowMs: number;
 };
 

@@ -72,6 +72,7 @@ export type ReconcilerContext = {
    * may run only until the lease expires.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
+  readonly dataWaitReason: PlanInput["dataWaitReason"];
   /** Kills the containers of tasks whose lease has expired, even if the agent cannot. */
   readonly watchdog: Watchdog;
   /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
@@ -101,14 +102,12 @@ export class Reconciler {
   /** The last connection count of each draining task. */
   readonly #connectionCounts = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
   readonly #downloads: SlowDownloads;
-  readonly #startedBootMs: number;
   #isRunning = false;
   #isScheduled = false;
   #timer: Timer | undefined;
 
   constructor(context: ReconcilerContext) {
     this.#context = context;
-    this.#startedBootMs = context.clock.bootMs();
     this.#downloads = new SlowDownloads(context.clock, () => this.wake());
     this.#recorder = new StatusRecorder({
       ...context,
@@ -215,7 +214,7 @@ export class Reconciler {
       leaseLeftMs: this.#context.leaseLeftMs,
       watchdog: this.#context.watchdog,
       describePortOwner: (port, hostIp) => (portOwnerLookup ??= createPortOwnerLookup())(port, hostIp),
-      uptimeMs: clock.bootMs() - this.#startedBootMs,
+      dataWaitReason: this.#context.dataWaitReason,
       nowMs: clock.nowMs(),
     };
   }

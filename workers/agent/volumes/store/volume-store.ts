@@ -102,6 +102,10 @@ export class VolumeStore {
     return result;
   }
 
+  async readHistory(name: string): Promise<DataHistory | undefined> {
+    return (await this.#withLock(name, () => this.#open(name)))?.history;
+  }
+
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
   async admitTask(volumes: readonly VolumeAssignment[], owner?: TaskOwner): Promise<void> {
     for (const { name, lineage, hadHistory, hadGeneration, mustExist } of volumes) {
