@@ -226,8 +226,7 @@ describe("configs and bind mounts", () => {
     await cluster.coordinator.stop();
     await lab.reboot(node);
     const filter = "davit.service=keys_box";
-    // A task with local data first waits a minute for the coordinator.
-    await waitUntil("it runs again", 150_000, async () => {
+    await waitUntil("it runs again", 60_000, async () => {
       const found = await lab.containers(node, filter).catch(() => []);
       return found.length === 1 && found[0]?.Id !== containerId;
     });

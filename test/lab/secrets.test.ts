@@ -117,8 +117,7 @@ test("a node that reboots without the coordinator still has its secrets, and a n
   const { coordinator } = cluster;
   await coordinator.stop();
   await lab.reboot("n1");
-  // A task with local data first waits a minute for the coordinator.
-  await waitUntil("the database runs again", 150_000, async () => {
+  await waitUntil("the database runs again", 60_000, async () => {
     const found = await lab.containers("n1", "davit.service=shop_db");
     return found.some(({ State }) => State === "running");
   });
