@@ -82,6 +82,54 @@ test("hidden files, packages, Compose files, private keys and links to them or t
   expect(collect(root, "a.js", { paths: [join(root, ".env")] }).problems.join()).toContain("is never sent");
 });
 
+test.each([
+  ["api/hello.js", "export default (req, res) => res.json({ ok: true });"],
+  ["api/users/[id].ts", "export async function GET() {}"],
+  ["api/index.js", 'const app = require("express")();\nmodule.exports = app;'],
+  ["api/index.py", "class handler(BaseHTTPRequestHandler):"],
+  ["api/date.go", "func Handler(w http.ResponseWriter, r *http.Request) {}"],
+  ["netlify/functions/hi.mjs", ""],
+  ["netlify/edge-functions/hi.ts", ""],
+  ["supabase/functions/hi/index.ts", ""],
+  ["functions/[[path]].js", "export const onRequestPost = [check, save];"],
+  ["functions/hi.js", "exports.handler = async () => ({ statusCode: 200 });"],
+  ["_worker.js", "export { worker as default };"],
+  ["_worker.js/chunks/a.mjs", ""],
+  ["middleware.ts", "export default function middleware() {}"],
+  ["forms/contact.php", "<?php $password = 'a';"],
+])("a static site with the server code %s is refused, also by function dev", async (path, text) => {
+  const { deploy, run } = await cluster({ "index.html": "", [path]: text });
+  const refusal = `could read the server code in ${path}.`;
+  expect(await deploy(".")).toContain(refusal);
+  expect(await run("function", "dev", ".", "--port", "0")).toContain(refusal);
+});
+
+test("data, generated documentation and scripts for the browser are not server code", () => {
+  const files = {
+    "api/client.js": 'export default { list: () => fetch("/a").then((res) => res.json()) };',
+    "api/data.json": "{}",
+    "api/swagger-ui.js":
+      '!function(e){"object"==typeof exports?module.exports=e():e()}(()=>new Response(process.env.A))',
+    "functions/GET.html": "<pre>\nexport function GET() {}</pre>",
+    "saved.php": "<h1>a</h1>",
+    "sw.js": 'import "./a.js"; new Response("offline")',
+  };
+  const root = project(files);
+  expect(
+    collectFiles({ root, sources: [] }, { findsFiles: true, paths: [], hasData: false, assets: root }),
+  ).toMatchObject({ problems: [], warnings: [] });
+});
+
+test("server code, its modules and the entry file are left out of the assets with a warning, or published if listed", () => {
+  const root = project({ "a.ts": HELLO, "api/hi.js": HELLO, "api/_lib/key.js": "", "api/data.json": "{}" });
+  expect(collect(root, "a.ts", { assets: root, findsFiles: false })).toMatchObject({
+    files: ["api/data.json"],
+    warnings: [expect.stringContaining("a.ts, api/_lib/key.js, api/hi.js")],
+  });
+  const paths = [join(root, "api"), join(root, "a.ts")];
+  expect(collect(root, "a.ts", { assets: root, paths }).files).toHaveLength(4);
+});
+
 test("a local database is sent only if the user names it, and the folder data is left out if the function has data", () => {
   const root = project({
     "a.ts": 'new Database("notes.db"); Bun.file("data/a.json")',

@@ -5,6 +5,7 @@
 import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { CollectedFiles, FileRequest } from "../../compose/x-davit/function-files.ts";
+import { formatPathList } from "../../compose/spec/local-mounts.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
 import { DATA_LINK, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
@@ -12,6 +13,7 @@ import { type LocalEntry, MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } f
 import { FILES_PROBLEM, findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
+import { findServerCode } from "./server-code.ts";
 import type { Unbundled } from "./unbundled.ts";
 
 /** `root` becomes the function's working directory. `sources` are the bundled files. All paths are absolute. */
@@ -51,11 +53,13 @@ export function collectFiles(project: Project, request: FileRequest): CollectedF
   try {
     const assets = request.assets === undefined ? undefined : collector.addAssets(request.assets);
     for (const path of request.paths) collector.addListed(path);
-    const { unbundled } = project;
+    const unbundled = request.findsFiles ? project.unbundled : undefined;
     if (request.findsFiles) addReferencedFiles(collector, project);
-    if (!request.findsFiles || unbundled === undefined) return collector.result(assets);
-    const { files, architectures } = listPackageFiles(unbundled.packages, project.root);
-    for (const path of unbundled.sources) collector.addFound(path);
+    const packages = unbundled && listPackageFiles(unbundled.packages, project.root);
+    for (const path of unbundled?.sources ?? []) collector.addFound(path);
+    if (assets !== undefined) collector.excludeServerCode(assets, project.sources[0], request);
+    if (unbundled === undefined || packages === undefined) return collector.result(assets);
+    const { files, architectures } = packages;
     collector.addPackages(files);
     const result = collector.result(assets);
     return { ...result, warnings: [...result.warnings, ...unbundled.warnings], packages: { architectures } };
@@ -107,7 +111,7 @@ class Collector {
 
   addListed(listedPath: string): void {
     if (statOf(listedPath) === undefined) throw new Error(`${listedPath} does not exist`);
-    const path = join(realpathSync(dirname(listedPath)), basename(listedPath));
+    const path = withRealFolder(listedPath);
     if (!folderContains(this.#root, path)) throw new Error(`${path} is outside the project ${this.#root}`);
     const target = this.#targetOf(path);
     if (target !== FOLDER_ROOT && this.#isPrivate(path, this.#root))
@@ -132,6 +136,31 @@ class Collector {
   addPackages(files: readonly PackageFile[]): void {
     for (const { source, target } of files) this.#addFile(source, target, statSync(source));
     if (files.length > 0) this.#names.add(PACKAGES_FOLDER);
+  }
+
+  /**
+   * Throws if the assets contain server code that the user has not listed. If the user wants only the assets, it leaves
+   * that code out instead. `entryFile` is the function's own code.
+   */
+  excludeServerCode(assets: string, entryFile: string | undefined, { paths, findsFiles }: FileRequest): void {
+    const files = [...this.#entries.values()].flatMap((entry) =>
+      entry.kind === "file" && folderContains(assets, entry.path)
+        ? { entry, path: relative(assets, entry.path), readText: () => new TextDecoder().decode(entry.read()) }
+        : [],
+    );
+    const serverCode = findServerCode(files);
+    const listed = paths.map((path) => this.#targetOf(withRealFolder(path)));
+    const unlisted = files
+      .filter((file) => serverCode.has(file) || file.entry.source === entryFile)
+      .filter(({ entry }) => !listed.some((path) => folderContains(path, entry.path)));
+    if (unlisted.length === 0) return;
+    const names = formatPathList(unlisted.map(({ path }) => path));
+    if (findsFiles)
+      throw new Error(
+        `every visitor could read the server code in ${names}. To send only the other static files, add --files none (in a Compose file, files: false). To publish a file as text, name it with --files`,
+      );
+    for (const { entry } of unlisted) this.#entries.delete(entry.path);
+    this.#warnings.add(`server code is left out of the static files: ${names}`);
   }
 
   keepFolder(path: string): void {
@@ -240,6 +269,10 @@ function statOf(path: string): Stats | undefined {
   } catch {
     return undefined;
   }
+}
+
+function withRealFolder(path: string): string {
+  return join(realpathSync(dirname(path)), basename(path));
 }
 
 function ancestorsOf(path: string): readonly string[] {
