@@ -24,7 +24,7 @@ async function deployFunction({ coordinator }: Cluster, name: string, flags: rea
   const cwd = mkdtempSync(join(tmpdir(), "davit-bench-"));
   try {
     writeFileSync(join(cwd, `${name}.ts`), SOURCE);
-    await coordinator.must(["function", "deploy", `${name}.ts`, ...flags], { cwd });
+    await coordinator.must(["function", "deploy", `${name}.ts`, "--name", name, ...flags], { cwd });
   } finally {
     rmSync(cwd, { recursive: true });
   }

@@ -5,6 +5,7 @@ import type { IfMatch } from "../core/commands/change-set.ts";
 import { unchanged } from "../core/commands/command.ts";
 import { deployPartOfStack, deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
+import { recordedProjectOf, withProject } from "../core/commands/stacks/record-project.ts";
 import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
 import { type Lifetime, previewExpiries, withLifetime } from "../core/commands/stacks/previews.ts";
 import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
@@ -50,6 +51,13 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         index: currentEtagOf(name) ?? 0,
       };
     },
+    "GET /v1/stacks/{name}/project": ({ params: { name } }) => {
+      const project = recordedProjectOf(backend.world().state, name);
+      if (project !== undefined) return project;
+      throw new DavitError("not_found", `no project is recorded for the stack '${name}'`, {
+        hint: "davit deploy records it",
+      });
+    },
     "PUT /v1/stacks/{name}": deployHandler(deps, currentEtagOf),
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
       rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
@@ -74,7 +82,7 @@ function deployHandler(
     if (body.name !== name)
       throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
     requireStackAccess(deps, actor, "stack.deploy", name);
-    const { secrets = [], source, ...spec } = body;
+    const { secrets = [], source, project, ...spec } = body;
     const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
       spec,
       encryptSecrets(backend, `deploy ${name}`, secrets),
@@ -86,7 +94,9 @@ function deployHandler(
       withLifetime(
         spec,
         lifetimeOf(query.expiresIn),
-        (state, context) => deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
+        withProject(name, project, (state, context) =>
+          deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
+        ),
         existingData.map(({ volume }) => volume),
       ),
     );

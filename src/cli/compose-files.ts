@@ -12,6 +12,7 @@ import { parseEnvFile } from "../compose/tree/env-file.ts";
 import type { SourceFile } from "../compose/tree/assemble.ts";
 import type { Variables } from "../compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "../compose/tree/node.ts";
+import type { LocalProject } from "../core/facts/stack-projects.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import type { PackedFolder } from "../core/model/stored-folder.ts";
@@ -20,6 +21,7 @@ import { readContexts } from "./clusters/saved-contexts.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
 import { type CliContext, printInfo } from "./context.ts";
 import type { BundleResult } from "./function/bundle.ts";
+import { identifyProject } from "./project/identity.ts";
 
 export const COMPOSE_FLAGS = {
   file: {
@@ -80,7 +82,7 @@ const OVERRIDE_FILE_NAMES = [
 ];
 
 /** A stack, its merged Compose file, the images to build, and the sources of its secrets. */
-export type ComposeResult = {
+export type ComposeResult = LocalProject & {
   readonly stack: StackSpec;
   readonly merged: MapNode;
   readonly builds: readonly BuildSpec[];
@@ -107,9 +109,19 @@ export async function readCompose(
     import("../compose/diagnostics.ts"),
   ]);
   for (const warning of renderWarnings(loadResult.warnings)) printInfo(context, `warning: ${warning}`);
-  const { stack, merged, builds, folders = [], secrets = [], problems, directory } = loadResult;
+  const {
+    stack,
+    merged,
+    builds,
+    folders = [],
+    secrets = [],
+    problems,
+    directory,
+    project,
+    isNamedAfterFolder,
+  } = loadResult;
   if (stack !== undefined && merged !== undefined && builds !== undefined)
-    return { stack, merged, builds, folders, secrets, directory };
+    return { stack, merged, builds, folders, secrets, directory, project, isNamedAfterFolder };
   const files = flags.file ?? [];
   throw new DavitError(
     "invalid_input",
@@ -126,7 +138,7 @@ export async function loadCompose(
   context: CliContext,
   flags: LoadOptions,
   findVolumes?: FindVolumes,
-): Promise<LoadResult & { readonly directory: string }> {
+): Promise<LoadResult & LocalProject & { readonly directory: string }> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
     throw new DavitError("invalid_input", `--name '${flags.name}' is not a valid stack name`, {
       hint: `${STACK_NAME_RULE}, such as my-shop`,
@@ -146,7 +158,14 @@ export async function loadCompose(
   // its volume already exists.
   if (findVolumes !== undefined && loadResult.problems.some(({ writableFolder }) => writableFolder !== undefined))
     loadResult = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
-  return { ...loadResult, directory: input.directory, warnings: [...warnings, ...loadResult.warnings] };
+  const { isNamedAfterFolder } = (await import("../compose/load.ts")).loadStackName(input);
+  return {
+    ...loadResult,
+    directory: input.directory,
+    project: identifyProject(input.directory),
+    isNamedAfterFolder,
+    warnings: [...warnings, ...loadResult.warnings],
+  };
 }
 
 /**
@@ -166,6 +185,20 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
     details: blockingProblems.map(toErrorDetail),
     hint: "correct the file, or run the command in another folder and name the stack with --project-name",
   });
+}
+
+/** Returns the stack and the project of the Compose file, if there is a readable one, and selects the file's cluster. */
+export async function findStackOfFolder(
+  context: CliContext,
+  flags: ComposeFlags,
+): Promise<(LocalProject & { readonly name: string; readonly serviceKeys: readonly string[] }) | undefined> {
+  const source = await readInput(context, flags);
+  if (source === undefined) return undefined;
+  const { loadStackName } = await import("../compose/load.ts");
+  const { name, isNamedAfterFolder, serviceKeys, contextName, problems } = loadStackName(source.input);
+  if (problems.length > 0) return undefined;
+  context.cluster.requireContext(contextName);
+  return { name, serviceKeys, isNamedAfterFolder, project: identifyProject(source.input.directory) };
 }
 
 /**

@@ -32,6 +32,7 @@ export function createProcessContext(
   writeOut: WriteOut,
 ): CliContext {
   const cluster = new ClusterSelection(flags, process.env);
+  let stdin: Promise<string> | undefined;
   const addresses = (): readonly CoordinatorAddress[] => parseHosts(cluster.current.host, process.env);
   const inform = (message: string): void => void process.stderr.write(`${message}\n`);
   const connect = (to: readonly CoordinatorAddress[]): Promise<DavitClient> => {
@@ -73,7 +74,8 @@ export function createProcessContext(
     readStdinBytes: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
     openStdinFile: () =>
       fstatSync(0).isFile() ? createReadStream("", { fd: 0, start: 0, autoClose: false }) : undefined,
-    readStdin,
+    // A command may load the Compose file of `-f -` more than once.
+    readStdin: () => (stdin ??= readStdin()),
     onInterrupt: (listener) => {
       process.once("SIGINT", listener);
       return () => void process.off("SIGINT", listener);

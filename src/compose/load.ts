@@ -130,7 +130,10 @@ export function loadStack(input: LoadInput): LoadResult {
  */
 export function loadStackName(
   input: LoadInput,
-): { readonly name: string; readonly serviceKeys: readonly string[] } & Pick<LoadResult, "contextName" | "problems"> {
+): { readonly name: string; readonly isNamedAfterFolder: boolean; readonly serviceKeys: readonly string[] } & Pick<
+  LoadResult,
+  "contextName" | "problems"
+> {
   const reader = new ComposeReader(KNOWN_KEYS);
   const assembler = createAssembler(reader, input, emptyProblemCauses());
   const name = readName(reader, input, assembler);
@@ -150,7 +153,8 @@ export function loadStackName(
   const serviceKeys = input.files.flatMap((file) =>
     nonExtensionEntries(mapAt(assembler.parseCached(file), "services")).map(([key]) => key),
   );
-  return { name, serviceKeys, ...(contextName && { contextName }), problems: reader.problems };
+  const isNamedAfterFolder = node === undefined && !(input.name ?? input.variables.values["COMPOSE_PROJECT_NAME"]);
+  return { name, isNamedAfterFolder, serviceKeys, ...(contextName && { contextName }), problems: reader.problems };
 }
 
 /**

@@ -167,3 +167,6 @@ export const REDACTED_ID_PREFIX = "keyed:";
 
 /** The values of `node.role` in placement constraints. A role has no other effect. */
 export const NODE_ROLES = ["manager", "worker"] as const;
+
+/** A stack records at most this many Git remotes of its project. Most checkouts have one or two. */
+export const MAX_PROJECT_REMOTES = 8;

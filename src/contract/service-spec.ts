@@ -6,6 +6,7 @@ import { z } from "@hono/zod-openapi";
 import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
 import { ingressSpecSchema } from "./ingress-spec.ts";
+import { MAX_PROJECT_REMOTES } from "./constants.ts";
 import type { Infer } from "./infer.ts";
 import { policySchema } from "./update-policy.ts";
 import {
@@ -410,6 +411,20 @@ export const versionSourceSchema = z
 /** The Git commit that a deployment comes from. */
 export type VersionSource = Infer<typeof versionSourceSchema>;
 
+const projectText = z.string().max(1_024);
+
+export const stackProjectSchema = z
+  .strictObject({
+    /** The host name of the machine that has the folder. */
+    machine: projectText,
+    folder: projectText,
+    /** `remotes` are paths such as `acme/shop`, with that of `origin` first. `path` is the folder in the repository. */
+    git: optional(z.strictObject({ remotes: z.array(projectText).max(MAX_PROJECT_REMOTES), path: projectText })),
+  })
+  .openapi("StackProject");
+/** The project that a stack is deployed from. */
+export type StackProject = Infer<typeof stackProjectSchema>;
+
 export const stackSpecSchema = z
   .strictObject({
     name: text,
@@ -425,6 +440,8 @@ export const stackSpecSchema = z
      * commit alone never creates a new version.
      */
     source: optional(versionSourceSchema),
+    /** Recorded for the stack, so that clients can tell two projects with the same folder name apart. */
+    project: optional(stackProjectSchema),
   })
   .openapi("StackSpec");
 export type StackSpec = Infer<typeof stackSpecSchema>;

@@ -3,7 +3,7 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text, integer, timestamp } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
-import { stackSpecSchema } from "./service-spec.ts";
+import { stackProjectSchema, stackSpecSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
 import type { Infer } from "./infer.ts";
@@ -76,6 +76,13 @@ export const getStack = endpoint("GET /v1/stacks/{name}", {
   params,
   isCached: true,
   etag: true,
+});
+
+export const getStackProject = endpoint("GET /v1/stacks/{name}/project", {
+  summary: "The project that a stack was deployed from",
+  access: "read",
+  answer: stackProjectSchema,
+  params,
 });
 
 export const deployStack = endpoint("PUT /v1/stacks/{name}", {

@@ -126,6 +126,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "GET /v1/stacks": ALLOWED,
   "PUT /v1/stacks/{name}": ALLOWED,
   "GET /v1/stacks/{name}": ALLOWED,
+  "GET /v1/stacks/{name}/project": ALLOWED,
   "DELETE /v1/stacks/{name}": ALLOWED,
   "POST /v1/stacks/{name}/rollback": ALLOWED,
   "POST /v1/stacks/{name}/run-templates": ALLOWED,

@@ -10,9 +10,11 @@ import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs
 import { renderTable } from "../render/table.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../logs/print.ts";
+import { identifyProject } from "../project/identity.ts";
+import { confirmDeployment } from "../project/other-project.ts";
 import { deployStack } from "../stack/commands.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { loadForDeployment } from "./files-deploy.ts";
+import { checkKeepsData, loadForDeployment } from "./files-deploy.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { isFolder } from "./project.ts";
@@ -52,7 +54,17 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     const name = resolveFunctionName(sourcePath, flags.name);
     const loadResult = await loadForDeployment(this, { name, path, flags });
     await checkSafeToDeploy(this, name, flags, loadResult.stack);
-    await deployStack(this, { ...loadResult, directory: dirname(sourcePath) }, flags);
+    const { projectRootOf } = await import("./files.ts");
+    const project = identifyProject(isFolder(path) ? path : projectRootOf(path));
+    const deployment = {
+      stack: loadResult.stack,
+      project,
+      functionName: name,
+      isNamedAfterFolder: flags.name === undefined,
+    };
+    if (!(await confirmDeployment(this, deployment, flags))) return;
+    await checkKeepsData(this, { name, path, flags });
+    await deployStack(this, { ...loadResult, directory: dirname(sourcePath), project }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });

@@ -12,7 +12,7 @@ import { isFolder } from "./project.ts";
 /**
  * Loads a function. If it is given as a single file and its deployed version has no uploaded project files, the new
  * version gets none either, unless a flag asks for them. Errors in the sources are reported before the coordinator is
- * asked. Throws `conflict` if the deployed version has a data volume and --data is missing.
+ * asked.
  */
 export async function loadForDeployment(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
   const { name, path, flags } = source;
@@ -22,10 +22,6 @@ export async function loadForDeployment(context: CliContext, source: FunctionSou
     throw error;
   });
   const deployed = await findDeployedContainer(context, name);
-  if (deployed !== undefined && functionHas(deployed, "data") && flags.data !== true)
-    throw new DavitError("conflict", `cannot deploy ${name}: without --data it would no longer see its data`, {
-      hint: `add --data. To do without the data, first run davit function rm ${name}; the volume stays`,
-    });
   const asksForFiles = (flags.files ?? flags.assets ?? flags.data) !== undefined || isFolder(path);
   const staysWithoutFiles = deployed !== undefined && !functionHas(deployed, "files") && !asksForFiles;
   const hasFiles = first instanceof DavitError || filesOf(first.stack) !== undefined;
@@ -35,6 +31,15 @@ export async function loadForDeployment(context: CliContext, source: FunctionSou
   const files = filesOf(result.stack);
   if (files !== undefined) printInfo(context, `files that come along: ${files}`);
   return result;
+}
+
+/** Throws `conflict` if the deployed version has a data volume and --data is missing. */
+export async function checkKeepsData(context: CliContext, { name, flags }: FunctionSource): Promise<void> {
+  const deployed = await findDeployedContainer(context, name);
+  if (deployed !== undefined && functionHas(deployed, "data") && flags.data !== true)
+    throw new DavitError("conflict", `cannot deploy ${name}: without --data it would no longer see its data`, {
+      hint: `add --data. To do without the data, first run davit function rm ${name}; the volume stays`,
+    });
 }
 
 async function findDeployedContainer(context: CliContext, name: string): Promise<ContainerSpec | undefined> {

@@ -16,6 +16,7 @@ import {
   type ProjectFlags,
   completeProjectServiceNames,
 } from "./project.ts";
+import { confirmFolderStack } from "./other-project.ts";
 import { findRunSource, type RunSourceFlags } from "./run-source.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
@@ -114,6 +115,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
   },
   async func(flags, name = "", ...argv) {
     const query = { ...toExecQuery(this, flags, name), ...(await parseCommandAndEntrypoint(flags.entrypoint, argv)) };
+    if (!(await confirmFolderStack(this, flags, "run a container in", [name]))) return;
     const { name: service, ...source } = await findRunSource(this, flags, name);
     const client = await this.client();
     const stream = await client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`);

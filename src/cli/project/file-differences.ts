@@ -12,19 +12,15 @@ import { type ProjectFlags, toComposeFlags } from "./project.ts";
 import { REDACTED_ID_PREFIX } from "../../contract/constants.ts";
 
 /**
- * Compares a stack's volumes and services with the Compose file, if there is one. Two projects with the same folder name
- * get the same stack name. `undeclaredVolumeNames` are those that the file lacks, or declares as external.
- * `mayBeOtherProject` means that the stack has services, and the file has none of them. Throws `invalid_input` if the
- * file has errors.
+ * Returns the names of the volumes that the Compose file, if there is one, lacks or declares as external. Throws
+ * `invalid_input` if the file has errors.
  */
-export async function compareBeforeDeletion(
+export async function findUndeclaredVolumes(
   context: CliContext,
   flags: ProjectFlags,
   volumes: readonly VolumeView[],
-  services: readonly ServiceView[],
-): Promise<{ readonly undeclaredVolumeNames: readonly string[]; readonly mayBeOtherProject: boolean }> {
-  if (volumes.length === 0 || !(await hasComposeFile(context, flags)))
-    return { undeclaredVolumeNames: [], mayBeOtherProject: false };
+): Promise<readonly string[]> {
+  if (volumes.length === 0 || !(await hasComposeFile(context, flags))) return [];
   const stack = await loadAllProfiles(context, flags);
   if (stack === undefined)
     throw new DavitError("invalid_input", "cannot tell which volumes to delete: the Compose file has errors", {
@@ -38,11 +34,7 @@ export async function compareBeforeDeletion(
         : declared.folder?.path === folder,
     );
   };
-  const declaredServices = new Set(stack.services.map(({ name }) => name));
-  return {
-    undeclaredVolumeNames: volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name),
-    mayBeOtherProject: services.length > 0 && !services.some(({ name }) => declaredServices.has(name)),
-  };
+  return volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name);
 }
 
 /**
@@ -77,6 +69,7 @@ function fileIdsOf(template: TaskTemplate): ReadonlySet<string> {
   return new Set([...usedConfigIds([template]), ...storedFoldersOf(template.container)]);
 }
 
-async function loadAllProfiles(context: CliContext, flags: ProjectFlags): Promise<StackSpec | undefined> {
+/** Returns undefined if the Compose file has errors. */
+export async function loadAllProfiles(context: CliContext, flags: ProjectFlags): Promise<StackSpec | undefined> {
   return (await loadCompose(context, { ...toComposeFlags(flags), profile: ["*"] }, createVolumeFinder(context))).stack;
 }

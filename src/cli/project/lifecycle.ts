@@ -10,7 +10,8 @@ import { isDetached } from "../poll.ts";
 import { hasAttemptFailed } from "../render/tasks.ts";
 import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
 import { withAcceptedVersion, withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { compareBeforeDeletion, findServicesWithChangedConfigs } from "./file-differences.ts";
+import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "./file-differences.ts";
+import { confirmFolderStack } from "./other-project.ts";
 import {
   findServices,
   OPTIONAL_SERVICES_ARGUMENT,
@@ -36,6 +37,7 @@ export const stop = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
+    if (!(await confirmFolderStack(this, flags, "stop", names))) return;
     const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await warnOfUnmountedVolumes(this, groups.flat());
@@ -88,6 +90,7 @@ export const restart = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
+    if (!(await confirmFolderStack(this, flags, "restart", names))) return;
     const services = await findServices(this, flags, names);
     const client = await this.client();
     const jobs = services.filter(({ mode }) => isJobMode(mode));
@@ -192,6 +195,7 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     },
   },
   async func(flags, ...names) {
+    if (!(await confirmFolderStack(this, flags, "remove", names))) return;
     if (names.length > 0) return await removeServices(this, flags, names);
     const stack = await requireProject(this, flags);
     const client = await this.client();
@@ -203,19 +207,8 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     // After an earlier `down`, only the volumes are left.
     const services =
       stackVolumes.length > 0 ? await client("GET /v1/services", { stack }) : await findServices(this, flags, []);
-    const { undeclaredVolumeNames, mayBeOtherProject } = await compareBeforeDeletion(
-      this,
-      flags,
-      stackVolumes,
-      services,
-    );
+    const undeclaredVolumeNames = await findUndeclaredVolumes(this, flags, stackVolumes);
     const volumes = stackVolumes.filter(({ name }) => !undeclaredVolumeNames.includes(name));
-    if (volumes.length > 0 && mayBeOtherProject)
-      throw new DavitError(
-        "conflict",
-        `cannot delete the volumes of ${stack}: the stack has no service in common with this file, so it may belong to another project`,
-        { hint: `look at it with davit stack ps ${stack}. If you mean this stack: davit stack rm --volumes ${stack}` },
-      );
     const deleteDataClause =
       volumes.length === 0 ? "" : `, and delete the data of ${volumes.map(({ name }) => name).join(", ")}`;
     const serviceCountText = `${services.length} ${services.length === 1 ? "service" : "services"}`;

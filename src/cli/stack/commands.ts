@@ -3,7 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import type { ServiceView } from "../../contract/services.ts";
 import type { DeployView } from "../../contract/stacks.ts";
-import type { MapNode } from "../../compose/tree/node.ts";
+import { mapAt, type MapNode } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
 import {
@@ -33,6 +33,7 @@ import {
   completeProjectServiceNames,
   requireProject,
 } from "../project/project.ts";
+import { confirmDeployment, confirmFolderStack } from "../project/other-project.ts";
 import { variadicRefArgument, singleRefArgument, completeStackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
@@ -59,7 +60,7 @@ import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
-import { confirmRemovals } from "./unexpected-removals.ts";
+import { warnOfInactiveProfiles } from "./inactive-profiles.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { isAnyAddress } from "../../core/model/published-port.ts";
@@ -110,16 +111,22 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   async func(flags, ...names) {
     checkDeployArguments(flags, names);
     const compose = await readCompose(this, { ...flags, requestedServices: names }, createVolumeFinder(this));
-    if (names.length === 0 && !(await confirmRemovals(this, compose, flags))) return;
+    if (names.length === 0) await warnOfInactiveProfiles(this, compose);
     const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
     const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, selectedNames);
     const secretValues = await readSecrets(this, secrets);
+    const withSecrets = (stack: StackSpec): StackSpec =>
+      secretValues.length === 0 ? stack : { ...stack, secrets: secretValues };
+    const serviceNames = [...(mapAt(merged, "services")?.entries.keys() ?? [])].map(
+      (key) => `${loadedStack.name}_${key}`,
+    );
+    const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
+    if (!(await confirmDeployment(this, deployment, flags))) return;
     const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
-      const builtStack = await buildImages(context, loadedStack, builds, { ...flags, dryRun });
-      const stack = secretValues.length === 0 ? builtStack : { ...builtStack, secrets: secretValues };
+      const stack = withSecrets(await buildImages(context, loadedStack, builds, { ...flags, dryRun }));
       await deployStack(
         context,
-        { stack, merged, folders: compose.folders, directory: compose.directory, isPartial: names.length > 0 },
+        { ...compose, stack, isPartial: names.length > 0 },
         { ...flags, dryRun, detach: flags.detach && !flags.wait },
       );
     };
@@ -136,16 +143,14 @@ function withoutOutput(context: CliContext): CliContext {
   return { ...context, process: { stdout: discard, stderr: discard } };
 }
 
+type LoadedStack = Pick<ComposeResult, "stack" | "merged" | "folders" | "directory" | "project"> & {
+  readonly isPartial?: boolean;
+};
+
 /** Deploys a stack, prints the plan, and waits for its services. */
 export async function deployStack(
   context: CliContext,
-  {
-    stack,
-    merged,
-    folders,
-    directory,
-    isPartial = false,
-  }: Pick<ComposeResult, "stack" | "merged" | "folders" | "directory"> & { readonly isPartial?: boolean },
+  { stack, merged, folders, directory, project, isPartial = false }: LoadedStack,
   flags: WaitFlags &
     Pick<DeployFlags, "dryRun" | "json" | "expires"> &
     Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
@@ -155,7 +160,7 @@ export async function deployStack(
   const servicesBefore = await client("GET /v1/services", { stack: stack.name });
   if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
   const source = await readGitSource(context, directory);
-  const body = await withoutUnsupportedFields(client, { ...stack, ...(source && { source }) });
+  const body = await withoutUnsupportedFields(client, { ...stack, project, ...(source && { source }) });
   const lifetime = await lifetimeQuery(client, flags.expires);
   printTargetCluster(context);
   const warnAboutVolumes = createVolumeWarner(context, stack);
@@ -427,6 +432,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
     if (stack !== undefined && stack !== (flags.projectName ?? stack))
       throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
     const name = stack ?? (await requireProject(this, flags));
+    if (stack === undefined && !(await confirmFolderStack(this, flags, "roll back"))) return;
     const client = await this.client();
     printTargetCluster(this);
     const plan = await client("POST /v1/stacks/{name}/rollback", { name, dryRun: flags.dryRun });

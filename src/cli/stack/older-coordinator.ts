@@ -16,10 +16,14 @@ const FIRST_PROTOCOL_WITH_EXPOSED_PORTS = 4;
  */
 export const FIRST_PROTOCOL_WITH_PREVIEWS = 5;
 
-export async function withoutUnsupportedFields(client: DavitClient, stack: StackSpec): Promise<StackSpec> {
-  await requireProgramSupport(client, stack);
-  if (stack.source === undefined && stack.services.every(({ exposed }) => exposed === undefined)) return stack;
+/** The first protocol version that records the project of a stack. */
+const FIRST_PROTOCOL_WITH_PROJECTS = 9;
+
+export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
+  await requireProgramSupport(client, spec);
   const { protocol } = await client("GET /v1/version");
+  if (protocol >= FIRST_PROTOCOL_WITH_PROJECTS) return spec;
+  const { project: _project, ...stack } = spec;
   if (protocol >= FIRST_PROTOCOL_WITH_PREVIEWS) return stack;
   const { source: _source, ...withoutSource } = stack;
   if (protocol >= FIRST_PROTOCOL_WITH_EXPOSED_PORTS) return withoutSource;

@@ -157,6 +157,7 @@ function visibleCluster(cluster: Cluster, pattern: string): Cluster {
     stackGrants,
     limits,
     namedConfigs,
+    stackProjects: (cluster.stackProjects ?? []).filter(({ stack }) => matchesStack(pattern, stack)),
     ...(logRetention && { logRetention }),
     ...(nodesUnreportedSinceRestore && { nodesUnreportedSinceRestore }),
   };

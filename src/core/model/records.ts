@@ -4,7 +4,7 @@
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
-import type { VersionSource } from "../../contract/service-spec.ts";
+import type { StackProject, VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
@@ -102,6 +102,8 @@ export type Cluster = {
   readonly dashboard?: DashboardSettings;
   /** What an admin allows confined tokens (tokens restricted to some stacks) to use in each stack. Sorted by stack. */
   readonly stackGrants?: readonly StackGrants[];
+  /** The projects that stacks were deployed from. The entry of a removed stack stays until the next deployment. */
+  readonly stackProjects?: readonly { readonly stack: string; readonly project: StackProject }[];
   /** The configs that are stored under a name, sorted by name. Read this list with `namedConfigsOf`. */
   readonly namedConfigs?: readonly NamedConfig[];
   /** The invitations of edge nodes. Expired ones stay until the list changes again. */
