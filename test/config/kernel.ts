@@ -1,7 +1,8 @@
+// Virtual machines with Debian's own kernel, in software emulation. Each test builds on the previous one.
+
 import { defineConfig } from "vitest/config";
 import lab from "./lab.ts";
 
-// Virtual machines with Debian's own kernel, in software emulation. Each test builds on the previous one.
 export default defineConfig({
   ...lab,
   test: {

@@ -1,3 +1,5 @@
+// Real hosts on a small machine: several files at a time, each in a lab of its own, with time for engines to start.
+
 import { readFileSync } from "node:fs";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
@@ -13,7 +15,6 @@ class SharedLast extends BaseSequencer {
   }
 }
 
-// Real hosts on a small machine: several files at a time, each in a lab of its own, with time for engines to start.
 export default defineConfig({
   plugins: [textFiles],
   test: {

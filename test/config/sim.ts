@@ -1,8 +1,9 @@
+// Whole clusters over hours of simulated time take minutes of processor time: a suite of its own, so that the others stay quick.
+// They have no time limit. They get only the CPU time that the lab leaves, and a limit cannot interrupt synchronous code anyway.
+
 import { defineConfig } from "vitest/config";
 import usual from "../../vitest.config.ts";
 
-// Whole clusters over hours of simulated time take minutes of processor time: a suite of its own, so that the others stay quick.
-// They have no time limit. They get only the CPU time that the lab leaves, and a limit cannot interrupt synchronous code anyway.
 export default defineConfig({
   ...usual,
   test: {

@@ -1,8 +1,9 @@
+// Every failure of a coordinator with a standby, on real hosts. The files measure outages, so they run one at a time.
+// An upgrade compresses and sends the binary several times, which takes minutes on a busy machine.
+
 import { defineConfig } from "vitest/config";
 import lab from "./lab.ts";
 
-// Every failure of a coordinator with a standby, on real hosts. The files measure outages, so they run one at a time.
-// An upgrade compresses and sends the binary several times, which takes minutes on a busy machine.
 export default defineConfig({
   ...lab,
   test: { ...lab.test, include: ["test/lab/standby/*.test.ts"], maxWorkers: 1, testTimeout: 900_000 },

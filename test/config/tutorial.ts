@@ -1,7 +1,8 @@
+// The commands of docs/tutorial.md on virtual hosts. One test runs them all, so it may take much longer than others.
+
 import { defineConfig } from "vitest/config";
 import lab from "./lab.ts";
 
-// The commands of docs/tutorial.md on virtual hosts. One test runs them all, so it may take much longer than others.
 export default defineConfig({
   ...lab,
   test: {

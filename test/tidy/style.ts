@@ -121,7 +121,7 @@ export const RULES: readonly Rule[] = [
   never(
     "has no default export",
     /^export default\b/,
-    (path) => isCode(path) && !/^test\/released\/[\d.]+\/project\//.test(path),
+    (path) => isCode(path) && !/^test\/(config|released\/[\d.]+\/project)\//.test(path),
   ),
   never("imports with the file's ending", /from "\.[^"]*(?<!\.(tsx?|sql|sh|zsh|fish|json|md))"/),
   never("makes no HTML of text", /innerHTML|outerHTML|insertAdjacentHTML/i, (path) =>
