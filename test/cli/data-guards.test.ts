@@ -5,6 +5,7 @@ import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { confinedTo } from "../api/confined/set-up.ts";
 import { Harness } from "./harness.ts";
 import { mountLogsToo, N1, N2, serveShopWithReplacedData } from "./served-shop.ts";
 
@@ -145,4 +146,13 @@ test("the advice names the volumes that go back too, and a request that lists ot
   const request = client("POST /v1/volumes/{ref}/use", { ref, body: { node: "n2", otherVolumes: [] } });
   await expect(request).rejects.toThrow("shop_logs would go back");
   expect(dataNodes()).toBe("n1,n1");
+});
+
+test("a confined token sees only the risks of its own volumes, and can prune those", async () => {
+  const database = await serveDatabase();
+  await run(database.client, "volume rm shop_logs.replaced-1 --keep-data");
+  const [owner, stranger] = [await confinedTo(database, "shop"), await confinedTo(database, "ci")];
+  expect(await stranger.ci("GET /v1/volume-risks")).toEqual([]);
+  expect(await run(owner.ci, PRUNE)).toBe(0);
+  expect([...database.backend.model.state.volumeDeletion.keys()]).toEqual([ref, REPLACED]);
 });
