@@ -50,6 +50,16 @@ async function startWithLeftWrites(): Promise<Scenario> {
   return scenario;
 }
 
+/** Puts an earlier second copy of the volume on n2, as after most of its data was deleted. */
+function keepCopy(cluster: HistoryCluster, originalName: string): void {
+  const { state, nowMs } = cluster.shop.world;
+  const volume = state.volume.get(cluster.view(originalName).id) ?? expect.fail("no volume");
+  const [id, name] = [asId<"volume">(`kept-${originalName}`), `${originalName}.replaced-1a2b3c4d`];
+  state.volume.set(id, { ...volume, id, name, originalName, isKeptAfterDataLoss: true, createdAtMs: nowMs });
+  state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2] });
+  cluster.disk("n2").put(name, ["kept"]);
+}
+
 test("the first remedy for data that is gone promotes the second copy", async () => {
   const { cluster, serving, owner } = await start(COPY);
   cluster.disk("n1").entries.delete("data");
@@ -154,14 +164,28 @@ test.each([
   ["volume rm", ["a", "b"]],
 ])("the remedy for a kept copy on another node ends with %s", async (choice, writes) => {
   const { cluster, serving, owner } = await start();
-  const { state, nowMs } = cluster.shop.world;
-  const [volume = expect.fail("no volume")] = state.volume.values();
-  const [id, name] = [asId<"volume">("kept"), "data.replaced-1a2b3c4d"];
-  state.volume.set(id, { ...volume, id, name, originalName: "data", isKeptAfterDataLoss: true, createdAtMs: nowMs });
-  state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2] });
-  cluster.disk("n2").put(name, ["kept"]);
+  keepCopy(cluster, "data");
   await expectRemedyEnds(serving, "volume_copy_kept", { ...owner, choice });
   expect(await cluster.write("b")).toEqual(writes);
+});
+
+test("the remedy for the kept copies of a database and its log brings both back", async () => {
+  const { cluster, serving, owner } = await start();
+  const { container } = serviceOf("shop", "db", { volume: "data" }).template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "log", target: "/log" }]);
+  const template = { container: { ...container, mounts } };
+  await deploy(serving.client, stackOf("shop", [serviceOf("shop", "db", { replicas: 1, template })]));
+  cluster.disk("n1").put("log", ["a"]);
+  await cluster.wait();
+  const names = ["data", "log"];
+  for (const name of names) keepCopy(cluster, name);
+  const commands = commandsIn((await problemOf(serving, "volume_copy_kept")).remedy);
+  for (const command of commands.filter((one) => !one.includes("volume rm"))) await paste(serving, command, owner);
+  expect(names.map((name) => cluster.disk(cluster.view(name).nodes.join()).writesOf(name))).toEqual([
+    ["kept"],
+    ["kept"],
+  ]);
+  expect(await problemsOf(serving)).toEqual([]);
 });
 
 test("the remedy for a move whose target is lost cancels it", async () => {

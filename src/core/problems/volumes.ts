@@ -5,6 +5,7 @@
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
+import { commandToBringBack } from "../volumes/same-moment.ts";
 import { type AgeMsOf, otherVolumesCaveat, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { volumeBackupProblems } from "./volume-backups.ts";
@@ -27,7 +28,7 @@ export function volumeProblems(
     missingDataProblem(volume, ageMsOf),
     removedNodeProblem(volume, ageMsOf, addHostCommand),
     outsideDataProblem(volume),
-    keptCopyProblem(volume, ageMsOf),
+    keptCopyProblem(volume, ageMsOf, allVolumes),
     oldCopyWritesProblem(volume, allVolumes),
     unplacedReplicaProblem(volume, allVolumes),
     moveProblem(volume),
@@ -103,14 +104,19 @@ function outsideDataProblem({ outsidePaths }: VolumeView): ProblemDetails | unde
   };
 }
 
-function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
+function keptCopyProblem(
+  { name, replaced }: VolumeView,
+  ageMsOf: AgeMsOf,
+  allVolumes: readonly VolumeView[],
+): ProblemDetails | undefined {
   if (replaced?.isKeptCopy !== true || ageMsOf(replaced.at) >= KEPT_COPY_WARNING_MS) return undefined;
+  const entry = allVolumes.flatMap(({ replacedData = [] }) => replacedData).find((data) => data.name === name);
   return {
     kind: "volume_copy_kept",
     severity: "warning",
     summary: `has data that ${replaced.volume} no longer has`,
     reason: `most of the data of ${replaced.volume} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so davit has kept its earlier second copy`,
-    remedy: `To get that data back, run davit volume use ${name}. If it is not needed, run davit volume rm ${name}.`,
+    remedy: `To get that data back, run ${commandToBringBack(name, entry?.sameMoment)}. If it is not needed, run davit volume rm ${name}.`,
   };
 }
 
