@@ -105,7 +105,8 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
           replaced: {
             volume: originalName,
             at: toIsoTime(volume.createdAtMs),
-            ...optionalField("isKeptCopy", volume.isKeptAfterDataLoss),
+            ...(state.volumePin.get(id)?.wasBroughtBack !== true &&
+              optionalField("isKeptCopy", volume.isKeptAfterDataLoss)),
           },
         }),
     ...(expiresWithPreview(volume) && { expiresAt: toIsoTime(volume.expiresAtMs) }),

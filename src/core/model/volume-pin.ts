@@ -79,6 +79,8 @@ export type VolumePin = {
    * Cleared when other data takes the volume's place, or when the stale data is deleted.
    */
   readonly wasResetToEmpty?: true;
+  /** For replaced data: set once it is in use again, if a copy of it has stayed on another node. */
+  readonly wasBroughtBack?: true;
   /** The `outsidePaths` that the node with the current data has last reported. */
   readonly outsidePaths?: readonly string[];
   /**

@@ -262,7 +262,8 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
     const leftOn = state.volumePin.get(source.id)?.staleNodeIds ?? [];
     const nodeIds = leftOn.slice(0, 1);
     if (leftOn.length === 0) changeSet.remove("volume", source);
-    changeSet.addChange(putPin({ id: source.id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: leftOn.slice(1) }));
+    const pin = { id: source.id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: leftOn.slice(1) };
+    changeSet.addChange(putPin({ ...pin, ...(leftOn.length > 0 && { wasBroughtBack: true }) }));
   }
   for (const member of volumesToSwitch(state, volume, targetNodeId)) {
     switchData(state, changeSet, member, { targetNodeId, generation: id, nowMs: startedAtMs, isKnownToHaveData: true });
