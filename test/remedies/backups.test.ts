@@ -74,6 +74,7 @@ test("if only the last backup is gone, the one before is shown, and the remedy m
   await shop.run("volume snapshots shop_data");
   expect((await shop.view()).snapshot).toBe("aaa1");
   await shop.expectRemedyEnds("volume_backup_missing");
+  expect(await shop.problemKinds()).toEqual([]);
 });
 
 test("a backup in an unreadable repository counts for a day, and again once the remedy has read it", async () => {
@@ -84,17 +85,20 @@ test("a backup in an unreadable repository counts for a day, and again once the 
   await shop.work(3 * HOUR_MS);
   shop.error = undefined;
   await shop.expectRemedyEnds("volume_backup_missing", { work: () => undefined });
+  expect(await shop.problemKinds()).toEqual([]);
 });
 
 test("backups of an earlier release are a problem until the remedy has added the recovery key", async () => {
   const shop = await shopWithBackup();
   shop.changeRecord((record) => ({ ...record, lastBackup: { snapshot: "aaa1", atMs: 1, bytes: 100 } }));
   await shop.expectRemedyEnds("volume_backup_lacks_key");
+  expect(await shop.problemKinds()).toEqual([]);
 });
 
 test("the remedy for a missing secret creates it", async () => {
   const shop = await BackedUpShop.deploy({ password: "own" });
   await shop.expectRemedyEnds("volume_backup_blocked", { answers: ["value", "value"] });
+  expect(await shop.problemKinds()).toEqual([]);
 });
 
 test.each([
@@ -124,6 +128,7 @@ test("after a restore of the coordinator, the remedy confirms `keep`", async () 
   shop.changeRecord((record) => ({ ...record, isRetentionUnconfirmed: true }));
   await shop.run(BACK_UP);
   await shop.expectRemedyEnds("volume_backup_degraded");
+  expect(await shop.problemKinds()).toEqual([]);
 });
 
 test.each([
@@ -146,6 +151,7 @@ test("the remedy for a restore that waits cancels it", async () => {
   shop.serving.backend.model.lose(asId("n2"));
   await shop.run("volume restore shop_data --yes --detach");
   await shop.expectRemedyEnds("volume_restore_pending");
+  expect(await shop.problemKinds()).toEqual([]);
 });
 
 test("the remedy for a backup that is newer than a promoted copy restores that backup", async () => {
@@ -155,4 +161,14 @@ test("the remedy for a backup that is newer than a promoted copy restores that b
   for (const pin of state.volumePin.values()) state.volumePin.set(pin.id, { ...pin, skippedBackup });
   await shop.expectRemedyEnds("volume_backup_has_writes");
   expect(shop.restoredSnapshot).toBe("aaa1");
+});
+
+test("davit no longer logs in to the server of backups that the user has ended", async () => {
+  const shop = await BackedUpShop.deploy({ repository: "s3:https://s3.example.com/b" });
+  await shop.run(BACK_UP);
+  const { volume } = shop.serving.backend.model.state;
+  for (const { backup: _backup, ...rest } of volume.values()) volume.set(rest.id, rest);
+  shop.error = "access denied";
+  for (const hours of [1, 26]) await shop.work(hours * HOUR_MS);
+  expect((await shop.view()).snapshot).toBe("aaa1");
 });

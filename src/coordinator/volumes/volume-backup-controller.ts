@@ -258,6 +258,8 @@ export class VolumeBackupController extends Controller {
       if (volume === undefined || nodeId === undefined || usedSettings === undefined) continue;
       const location = checkRepositoryReachable(worldOf(state), nodeId, usedSettings.repository);
       if (location.kind !== "proceed" || !isListingDue(record, location, this.#listings.get(id), nowMs)) continue;
+      // A user who has ended the backups may have withdrawn the login to their server.
+      if (repositoryOf(volume, record) === undefined && ["s3", "sftp"].includes(location.repository.kind)) continue;
       const readiness = { ...location, volume: { ...volume, backup: usedSettings } };
       const slots = slotsOfBackup(state, readiness);
       if (this.#input.slots.findFull(slots) !== undefined) continue;
@@ -393,11 +395,10 @@ export class VolumeBackupController extends Controller {
       ...(isDataLossSuspected && hasRetention ? ["data_loss" as const] : []),
       ...(isRetentionPaused ? ["unconfirmed" as const] : []),
     ];
-    const protection = { keptBackups, lastBackupBeforeDataLoss };
     const startsAgain = isLossReported(record) && existingSnapshots?.length === 0;
     const repositoryNodeId = target.repositoryNode?.id;
     const details = { origin, usedSettings, description, retentionPauses, startsAgain, repositoryNodeId };
-    await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, ...details }));
+    await queue.commit(recordBackup({ ...finished, ...outcome, keptBackups, lastBackupBeforeDataLoss, ...details }));
     this.#listings.delete(volume.id);
   }
 

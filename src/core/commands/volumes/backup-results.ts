@@ -290,9 +290,8 @@ export function recordRunFailure(
       run.mayDeletePrevious === true &&
       errorKind !== "data_changed" &&
       (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
-    const finalMessage = mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
     const text = {
-      message: finalMessage,
+      message: mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message,
       ...(run.kind === "restore" && { restore: restoreRequestOf(run) }),
       ...(errorKind === "earlier_backups" && { hasEarlierBackups: true as const }),
     };
