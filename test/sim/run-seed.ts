@@ -126,11 +126,11 @@ class Run {
       leases,
       this.#engines,
       this.#atMostOne,
-      new PlanChecks(this.#findings, this.cluster.members),
+      new PlanChecks(this.#findings, this.cluster.nodes, this.cluster.members),
       jobs,
       network,
       this.#untrustedClients,
-      new MoveChecks(this.#findings),
+      new MoveChecks(this.#findings, this.cluster.nodes),
     );
     this.#pair = PairChecks.of(this.#findings, this.cluster);
     const sites = this.cluster.sites && new SiteChecks(this.#findings, this.cluster);

@@ -10,19 +10,21 @@ import type { Commit } from "../../../src/ports/store.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
 import { isNodeGone, isTaskGone } from "./node-gone.ts";
-import { hasHandedOver } from "./slot-facts.ts";
+import { hasHandedOver, type HostContainers } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 export class MoveChecks extends BaseObserver {
   readonly #findings: ViolationRecorder;
+  readonly #hosts: readonly HostContainers[];
   /** Services that have had a task assigned to a node. */
   readonly #begun = new Set<string>();
   #state: MutableState | undefined;
   #coordinating: RunningCoordinator | undefined;
 
-  constructor(findings: ViolationRecorder) {
+  constructor(findings: ViolationRecorder, hosts: readonly HostContainers[]) {
     super();
     this.#findings = findings;
+    this.#hosts = hosts;
   }
 
   override coordinatorStarted(coordinating: RunningCoordinator): void {
@@ -137,7 +139,7 @@ export class MoveChecks extends BaseObserver {
     for (const task of state.task.values()) {
       // This also skips a completed task that stays in its slot.
       if (task.nodeId !== id || hasTerminated(state.taskStatus.get(task.id)) || task.isPrepareOnly === true) continue;
-      if (hasHandedOver(state, task)) continue;
+      if (hasHandedOver(state, task, this.#hosts)) continue;
       const { generic = {} } = specOf(state, task.serviceId, task.specVersion)?.template.resources.reservations ?? {};
       for (const [kind, amount] of Object.entries(generic)) taken.set(kind, (taken.get(kind) ?? 0) + amount);
     }

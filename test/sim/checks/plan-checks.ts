@@ -13,7 +13,7 @@ import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinato
 import { BaseObserver } from "../world/simulation.ts";
 import { isEdgeNodeOffline, isEngineDown, isNodeGone, isOutOfAllRoutes, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
-import { hasHandedOver, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
+import { hasHandedOver, type HostContainers, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
 import { UserRollbacks } from "./user-rollbacks.ts";
 import type { ViolationRecorder } from "./violation.ts";
@@ -27,6 +27,7 @@ const ROUNDING_MS = 5;
 
 export class PlanChecks extends BaseObserver {
   readonly #findings: ViolationRecorder;
+  readonly #hosts: readonly HostContainers[];
   readonly #members: readonly CoordinatorMachine[];
   #state: MutableState | undefined;
   #coordinating: RunningCoordinator | undefined;
@@ -38,9 +39,10 @@ export class PlanChecks extends BaseObserver {
   readonly #withdrawnMs = new Map<string, number>();
 
   /** `members` are the coordinators to check. Other machines start from old data and make no decisions. */
-  constructor(findings: ViolationRecorder, members: readonly CoordinatorMachine[]) {
+  constructor(findings: ViolationRecorder, hosts: readonly HostContainers[], members: readonly CoordinatorMachine[]) {
     super();
     this.#findings = findings;
+    this.#hosts = hosts;
     this.#members = members;
     this.#trials = new TrialChecks(findings);
     this.#parallelism = new ParallelismChecks(findings, {
@@ -200,7 +202,9 @@ export class PlanChecks extends BaseObserver {
     const node = state.node.get(id);
     const status = state.nodeStatus.get(id);
     if (node === undefined || status === undefined) return;
-    const tasks = [...state.task.values()].filter((task) => task.nodeId === id && !hasEndedForGood(state, task));
+    const tasks = [...state.task.values()].filter(
+      (task) => task.nodeId === id && !hasEndedForGood(state, task) && !hasHandedOver(state, task, this.#hosts),
+    );
     const cpus = tasks.reduce((sum, task) => sum + reservedCpus(state, task), 0);
     this.#findings.check(
       "S12",
@@ -208,7 +212,7 @@ export class PlanChecks extends BaseObserver {
       () => `${cpus} CPUs are reserved on ${node.name}`,
     );
     const ports = tasks
-      .filter((task) => predecessorOnSameNode(state, task) === undefined && !hasHandedOver(state, task))
+      .filter((task) => predecessorOnSameNode(state, task) === undefined)
       .flatMap((task) => task.hostPorts.map((port) => `${port.published}/${port.protocol}`));
     this.#findings.check(
       "S12",

@@ -6,20 +6,19 @@ import { emptyState } from "../../../src/core/model/world.ts";
 import { hasHandedOver } from "./slot-facts.ts";
 
 test.each([
-  ["rejected", "running", true],
-  ["preparing", "running", true],
-  ["running", "running", false],
-  ["starting", "running", false],
-  ["rejected", "ready", false],
+  [false, "running", true],
+  [true, "running", false],
+  [false, "ready", false],
 ])(
-  "the simulator tracks whether a stopped task has released its resources (task: %s, replacement: %s, released: %s)",
-  (old, next, expected) => {
+  "the simulator tracks whether a stopped task has released its resources (container runs: %s, replacement: %s, released: %s)",
+  (isRunning, next, expected) => {
     const state = emptyState();
     const stopped = { id: "old", nodeId: "n1", desired: "shutdown" } as Task;
     state.task.set("old", stopped);
     state.task.set("next", { id: "next", nodeId: "n1", desired: "running", replaces: "old" } as Task);
-    state.taskStatus.set("old", { state: old } as TaskStatus);
+    state.taskStatus.set("old", { state: "starting" } as TaskStatus);
     state.taskStatus.set("next", { state: next } as TaskStatus);
-    expect(hasHandedOver(state, stopped)).toBe(expected);
+    const running = isRunning ? [{ labels: { "davit.task": "old" } }] : [];
+    expect(hasHandedOver(state, stopped, [{ id: "n1", engine: { running } }])).toBe(expected);
   },
 );

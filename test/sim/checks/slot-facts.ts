@@ -3,6 +3,12 @@
 import type { Task } from "../../../src/core/model/records.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
+import type { SimContainer } from "../fakes/machine-engine.ts";
+
+export type HostContainers = {
+  readonly id: string;
+  readonly engine: { readonly running: readonly Pick<SimContainer, "labels">[] };
+};
 
 export type Slot = {
   readonly live: readonly Task[];
@@ -40,12 +46,12 @@ export function hasFailed(state: State, task: Task): boolean {
 
 /**
  * Whether a stopped task has no process and its replacement already runs on the same node, with its resources. While
- * the engine is down, the old task's status is not final: it stays `running`, or at an attempt that never ran.
+ * the engine is down or hangs, the old task's status is not final, so only its host shows that.
  */
-export function hasHandedOver(state: State, task: Task): boolean {
-  const status = state.taskStatus.get(task.id);
-  const mayHaveProcess = (status?.state === "running" || status?.state === "starting") && status.outage !== "exited";
-  if (task.desired === "running" || status === undefined || mayHaveProcess) return false;
+export function hasHandedOver(state: State, task: Task, hosts: readonly HostContainers[]): boolean {
+  if (task.desired === "running") return false;
+  const containers = hosts.find(({ id }) => id === task.nodeId)?.engine.running ?? [];
+  if (containers.some(({ labels }) => labels["davit.task"] === task.id)) return false;
   return [...state.task.values()].some(
     ({ id, replaces, nodeId }) =>
       replaces === task.id && nodeId === task.nodeId && state.taskStatus.get(id)?.state === "running",
