@@ -43,7 +43,7 @@ export class DeadlineCheck {
     const { machine, running, simulation } = this.#cluster;
     const isSlow =
       this.#cluster.members.some(
-        ({ file }) => file.health.fault !== undefined || file.health.syncMs > GOOD_STORE.syncMs,
+        ({ file }) => file.health.fault !== undefined || file.health.syncMs > GOOD_STORE.syncMs || file.hasSlowCommit,
       ) || this.#cluster.pair?.delaysCommits === true;
     if (running === undefined || isSlow || machine.resumedMs > simulation.nowMs) return new Map();
     const found = [...this.#rule.find(running)];

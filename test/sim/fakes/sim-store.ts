@@ -51,6 +51,8 @@ export class StoreFile {
   /** The transaction that is written but not synced. There is at most one, because only one commit is in flight. */
   unsynced: LogEntry | undefined;
   health: StoreHealth = GOOD_STORE;
+  /** A commit that began on a slow disk is under way. It stays slow if the disk recovers. */
+  hasSlowCommit = false;
   row: PairRecord | undefined;
   position = 0;
   schema = SIM_SCHEMA;
@@ -80,6 +82,7 @@ export class StoreFile {
   }
 
   sync(): void {
+    this.hasSlowCommit = false;
     const entry = this.unsynced;
     if (entry === undefined) return;
     this.unsynced = undefined;
@@ -144,6 +147,7 @@ export class StoreFile {
    * dropped.
    */
   powerLost(keep: boolean): void {
+    this.hasSlowCommit = false;
     if (keep) this.sync();
     this.unsynced = undefined;
   }
@@ -186,6 +190,7 @@ export class SimStore implements Store {
     const file = this.#file;
     file.onSubmit(commit);
     const { syncMs, fault, isFull = false } = file.health;
+    file.hasSlowCommit = syncMs > GOOD_STORE.syncMs;
     const waitMs = syncMs * (0.5 + this.#chance.fraction());
     return new Promise((resolve, reject) => {
       this.#scheduler.after(waitMs * this.#chance.fraction(), this.#lifetime, () => {
@@ -193,6 +198,7 @@ export class SimStore implements Store {
           if (isFull) throw new DiskFullError("the coordinator's disk is full");
           file.unsynced = file.prepare(commit);
         } catch (error) {
+          file.hasSlowCommit = false;
           reject(error);
           return;
         }
