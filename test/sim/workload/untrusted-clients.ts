@@ -80,6 +80,8 @@ export class UntrustedClients extends BaseObserver {
     const copy = machine.file.copy();
     const last = copy.chain.at(-1);
     machine.kill();
+    // A member that has lost its disk has no old data.
+    if (copy.state.cluster.size === 0) return;
     const poll = (left: number): void => {
       if (left === 0) return;
       if (this.#areAllNewerThan(last)) return this.#startStaleCoordinator(copy);
