@@ -58,11 +58,14 @@ export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): r
 
 /**
  * A node that lost its files accepts a stale coordinator if that one connects first. It then refuses the real
- * coordinator, which correctly exits.
+ * coordinator, which exits if most nodes do so.
  */
 function isTakenOver({ machine, nodes }: Cluster): boolean {
-  const refusing = nodes.find(({ name }) => machine.refused?.startsWith(`${name} refuses this coordinator`) === true);
-  return refusing?.hasLostFiles === true;
+  const obeysAnother = ({ core }: Host): boolean => {
+    const accepted = core?.epochs.newest;
+    return accepted !== undefined && !machine.file.chain.some(({ nonce }) => nonce === accepted.nonce);
+  };
+  return machine.refused !== undefined && nodes.some((host) => host.hasLostFiles && obeysAnother(host));
 }
 
 /** All faults are over, so every node condition must end. */
