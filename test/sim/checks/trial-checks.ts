@@ -192,7 +192,7 @@ export class TrialChecks {
       const policy = specOf(state, service)?.[before.state === "rolling_back" ? "rollback" : "update"];
       const deadlineMs = policy?.progressDeadlineMs ?? 0;
       this.#findings.check(
-        "L2",
+        "L2 progress deadline",
         nowMs - known.sinceMs >= deadlineMs - ROUNDING_MS,
         () => `${service.name} ends for want of progress after ${nowMs - known.sinceMs} ms of ${deadlineMs}`,
       );
