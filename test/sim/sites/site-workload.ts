@@ -4,6 +4,7 @@
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { gatewaysOf } from "../../../src/core/facts/sites.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
+import type { State } from "../../../src/core/model/world.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { type Fault, fault } from "../workload/faults.ts";
 import type { UserAction } from "../workload/placement-actions.ts";
@@ -27,6 +28,11 @@ export const SITE_FAULTS: readonly Fault[] = [
   }),
 ];
 
+/** A join ends with the node's first session. Until then davit lets the user change or remove the gateway. */
+export function hasUnfinishedJoin({ node, nodeStatus }: State): boolean {
+  return [...node.keys()].some((id) => !nodeStatus.has(id));
+}
+
 /** Returns a command that changes a lease or a gateway. None is forced, and some addresses are mistyped. */
 export function randomSiteAction({ nodes, state }: Cluster, chance: SeededRandom): UserAction | undefined {
   const host = chance.pick(nodes);
@@ -35,8 +41,7 @@ export function randomSiteAction({ nodes, state }: Cluster, chance: SeededRandom
     const leaseMs = chance.oneOf(15_000, 30_000, 60_000, 120_000);
     return { what: `lease of ${host.name} ${leaseMs} ms`, command: updateNode({ ref: host.id, patch: { leaseMs } }) };
   }
-  // A join ends with the node's first session. Until then the user may still correct the gateway's address.
-  if ([...state.node.keys()].some((id) => !state.nodeStatus.has(id))) return undefined;
+  if (hasUnfinishedJoin(state)) return undefined;
   const address = chance.oneOf(publicNameOf(host), publicNameOf(host), "mistyped.example.com", undefined, undefined);
   const patch = { gateway: address === undefined ? null : { host: address } };
   return { what: `gateway ${host.name} at ${address ?? "none"}`, command: updateNode({ ref: host.id, patch }) };

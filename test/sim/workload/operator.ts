@@ -16,7 +16,7 @@ import { versionKey } from "../../../src/core/model/world.ts";
 import type { EngineChecks } from "../checks/engine-checks.ts";
 import type { HistoryChecks } from "../checks/history-checks.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
-import { randomSiteAction } from "../sites/site-workload.ts";
+import { hasUnfinishedJoin, randomSiteAction } from "../sites/site-workload.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 import { setGpusAction, randomPlacementAction, withRandomResources } from "./placement-actions.ts";
@@ -238,6 +238,7 @@ export class Operator {
     const host = this.#chance.pick(members);
     if (host === undefined || members.length <= nodes.length / 2 || members.length < 2) return;
     if (this.#cluster.pair?.hosts.includes(host) === true) return;
+    if (state.node.get(host.id)?.gateway !== undefined && hasUnfinishedJoin(state)) return;
     if (this.#chance.happens(0.5)) return this.#remove(host);
     this.availability(host, "drain");
     simulation.scheduler.after(DRAIN_WAIT_MS, undefined, () => {
