@@ -67,8 +67,9 @@ test("after their host is reinstalled, no backup is shown, and the remedy starts
   await lab.destroy("n2");
   await lab.add("n2", "ready");
   await lab.localApt("n2");
-  await davit("node", "rm", "--force", "n2");
-  await joinNodes(lab, cluster.coordinator, ["n2"]);
+  await waitUntil("n2 is lost", 120_000, async () => (await davit("node", "ls")).includes("lost"));
+  const flags = ["--name", "n2", "--yes", "--accept-host-key", "--identity", lab.identityPath];
+  await cluster.coordinator.must(["node", "add", `root@${lab.ip("n2")}`, ...flags], { timeoutMs: 240_000 });
   expect(await davit("volume", "ls")).not.toContain(" ago");
   await waitUntil("the loss is known", 180_000, async () => (await davit("volume", "ls")).includes("are gone"));
   const problems = await volumeProblems();
