@@ -266,8 +266,7 @@ async function createComponents(
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
   await assignStateToNode(disk, config, log);
-  const addressPool = (): string | undefined => addressPoolOf(core.routes.sections);
-  const engine = createEngine(paths, addressPool);
+  const engine = createEngine(paths, () => addressPoolOf(core.routes.sections));
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const { nodeId, clusterId } = config;
   const bootId = readBootId();
