@@ -34,14 +34,14 @@ export async function populateCluster({ backend, client }: Serving): Promise<voi
   await client("PUT /v1/certificates/{name}", { name: "mine", body: own });
   const ingress = [{ host: "shop.example.com", path: "/", port: 80, tls: { certificate: "mine" }, sticky: true }];
   const seed = { ...serviceOf("shop", "seed", { mode: { kind: "global-job" } }), job: JOB };
-  await deploy(
-    client,
-    stackOf(
+  await deploy(client, {
+    project: { machine: "laptop", folder: "/home/shop" },
+    ...stackOf(
       "shop",
       [{ ...web, ingress }, serviceOf("shop", "store", { replicas: 1, volume: "shop_data" }), seed],
       [networkOf("shop", "back")],
     ),
-  );
+  });
   backend.run(10_000);
   await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "web:v2" } });
   backend.run(3_000);
