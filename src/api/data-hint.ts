@@ -13,6 +13,7 @@ import type { World } from "../core/model/world.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
 import { recoveryAdvice } from "../core/problems/data-advice.ts";
 import { addDataHostCommand } from "../core/restore/add-again.ts";
+import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
@@ -51,12 +52,11 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
-  const hints = dataNodesOf(pin).map((nodeId) =>
-    hintForNode(world, state.node.get(nodeId), volume, recoveryAdvice(view, ageMsOf)),
-  );
+  const advice = recoveryAdvice(view, ageMsOf, { restoreNode: nodeForRestore(world, nowMs, id) });
+  const hints = dataNodesOf(pin).map((nodeId) => hintForNode(world, state.node.get(nodeId), volume, advice));
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
-  if (isOnlyReplicaLeft(state, id)) return recoveryAdvice(view, ageMsOf);
-  return pin?.isMissing === true ? recoveryAdvice(view, ageMsOf, view.nodes[0]) : undefined;
+  if (isOnlyReplicaLeft(state, id)) return advice;
+  return pin?.isMissing === true ? recoveryAdvice(view, ageMsOf, { node: view.nodes[0] }) : undefined;
 }
 
 /**

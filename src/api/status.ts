@@ -14,6 +14,7 @@ import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import { groupMissing } from "../core/problems/restore.ts";
 import { addDataHostCommand } from "../core/restore/add-again.ts";
+import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { taskUnavailableVolumeHint } from "./data-hint.ts";
@@ -99,7 +100,10 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     })),
     runs: [...world.state.run.values()],
     ageMsOf: (isoTime) => deps.backend.nowMs() - Date.parse(isoTime),
-    addDataHostCommandOf: (volumeId) => addDataHostCommand(world.state, volumeId),
+    removedNodeOptionsOf: (volumeId) => ({
+      addHostCommand: addDataHostCommand(world.state, volumeId),
+      restoreNode: nodeForRestore(world, deps.backend.nowMs(), volumeId),
+    }),
     volumeWaitHintOf: (taskId) => taskUnavailableVolumeHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };
 }

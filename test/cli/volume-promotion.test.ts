@@ -66,7 +66,7 @@ test("the recovery advice for a lost volume lists the newest data first, and say
   const adviceFor = (repository: string) =>
     recoveryAdvice({ ...volume, backup: { repository, lastAt: early } }, () => 0);
   expect(adviceFor("n2:/srv")).toMatch(/--node n3 .*newer than the backup.* volume restore .*--node n2 /);
-  expect(adviceFor("n1:/srv")).toContain("but it is on n1 too");
+  expect(adviceFor("n1:/srv")).toMatch(/--node n3 .*--node n2 .* volume restore .*but it is on n1 too/);
   expect(adviceFor("/srv")).toContain("if /srv is a share that NODE has too");
 });
 

@@ -172,3 +172,22 @@ test("davit no longer logs in to the server of backups that the user has ended",
   for (const hours of [1, 26]) await shop.work(hours * HOUR_MS);
   expect((await shop.view()).snapshot).toBe("aaa1");
 });
+
+test.each(["service_degraded", "volume_node_removed"] as const)(
+  "if the host with the data is gone for good, the remedy of %s restores the backup to a node that it names",
+  async (kind) => {
+    const shop = await shopWithBackup();
+    const { backend, client } = shop.serving;
+    const { volumePin } = backend.model.state;
+    for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, createdOnNodeIds: pin.nodeIds });
+    backend.model.lose(asId((await client("GET /v1/nodes/{ref}", { ref: "n1" })).id));
+    if (kind === "volume_node_removed") await shop.run("node rm --force --yes n1");
+    backend.run(60_000);
+    await shop.expectRemedyEnds(kind, {
+      choice: "restore",
+      steps: kind === "volume_node_removed" ? 3 : 2,
+      work: () => shop.work().then(() => backend.run(10_000)),
+    });
+    expect(await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).toMatchObject({ nodes: ["n2"] });
+  },
+);

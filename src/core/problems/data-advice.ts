@@ -1,6 +1,6 @@
 // Builds the advice for a volume whose current data is unavailable. The options are the volume's second copy (a regularly
 // synced copy on another node), its last backup, and its old copies (outdated data that remains on a node). The newest
-// comes first. Replaced data and copies without files follow, and an empty volume comes last. Pure.
+// that can be reached is recommended. The others follow as alternatives, and an empty volume comes last. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";
@@ -14,19 +14,36 @@ export type AgeMsOf = (time: string) => number;
 const MAX_REPLACED_OPTIONS = 3;
 
 /** A command that brings data back. `at` is the time of that data, if it is known. */
-type RecoveryOption = { readonly text: string; readonly at: string | undefined; readonly isEmpty: boolean };
+type RecoveryOption = {
+  readonly text: string;
+  readonly at: string | undefined;
+  /** Its data is empty, or on a host that is gone. */
+  readonly isPoorChoice: boolean;
+};
 
-/**
- * Returns the advice as a phrase that begins with the word "run". `node` is the value of `--node` in the suggested
- * `davit volume restore` and `davit volume adopt` commands. If `node` is absent, the user chooses the node.
- */
-export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: string): string {
+type RecoveryNodes = {
+  /** The volume's node, if it works and only the data is gone. */
+  readonly node?: string | undefined;
+  /** Otherwise, the best node for a restore. Without one, the user chooses. */
+  readonly restoreNode?: string | undefined;
+};
+
+/** Returns the advice as a phrase that begins with the word "run". */
+export function recoveryAdvice(
+  volume: VolumeView,
+  ageMsOf: AgeMsOf,
+  { node, restoreNode }: RecoveryNodes = {},
+): string {
   const { name, copy, backup, oldOn = [], oldOnRemoved = [], lastUsed = [], emptyOn = [] } = volume;
   const formatAge = (time: string): string =>
     formatRoundedDuration(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
   const copyOption = (command: string, copyNode: string, at: string | undefined, note: string): RecoveryOption => {
     const isEmpty = emptyOn.includes(copyNode);
-    return { text: `${command} (${note}${isEmpty ? ", but it is empty" : ""})`, at, isEmpty };
+    return {
+      text: `${command} (${note}${isEmpty ? ", but it is empty" : ""})`,
+      at,
+      isPoorChoice: isEmpty || oldOnRemoved.includes(copyNode),
+    };
   };
   const options: RecoveryOption[] = [];
   if (copy?.at !== undefined) {
@@ -39,9 +56,13 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     const note =
       backup.lastAt === undefined
         ? `if ${backup.repository} has a backup`
-        : `the last backup, ${formatAge(backup.lastAt)} old${backup.isOfEarlierData === true ? `, ${EARLIER_DATA_NOTE}` : ""}${node === undefined ? repositoryCaveat(volume) : ""}`;
-    const text = `${restoreCommand(volume, node)} (${note})`;
-    options.push({ text, at: backup.lastAt, isEmpty: false });
+        : `the last backup, ${formatAge(backup.lastAt)} old${backup.isOfEarlierData === true ? `, ${EARLIER_DATA_NOTE}` : ""}${node === undefined ? repositoryCaveat(volume, restoreNode) : ""}`;
+    const text = `${restoreCommand(volume, { node, restoreNode })} (${note})`;
+    options.push({
+      text,
+      at: backup.lastAt,
+      isPoorChoice: node === undefined && dataNodeWithRepository(volume) !== undefined,
+    });
   }
   for (const oldNode of oldOn) {
     const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
@@ -51,14 +72,15 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     const note = `an old copy${lastUse}${comparison}${otherVolumesCaveat(volume, oldNode)}${firstStep}`;
     options.push(copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, note));
   }
-  const recoveryOptions = [...options, ...replacedDataOptions(volume, formatAge)]
-    .toSorted((a, b) => Number(a.isEmpty) - Number(b.isEmpty) || (b.at ?? "").localeCompare(a.at ?? ""))
+  const [best, ...others] = [...options, ...replacedDataOptions(volume, formatAge)]
+    .toSorted((a, b) => Number(a.isPoorChoice) - Number(b.isPoorChoice) || (b.at ?? "").localeCompare(a.at ?? ""))
     .map(({ text }) => text);
   const emptyCommand = node === undefined ? `davit volume forget ${name}` : `davit volume adopt ${name} --node ${node}`;
+  const alternatives = others.length === 0 ? "" : `. Only if you want other data, run ${others.join(", or ")}`;
   const advice =
-    recoveryOptions.length === 0
+    best === undefined
       ? `run ${emptyCommand} (an empty volume: davit knows of no other copy and no backup)`
-      : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${emptyCommand} (an empty volume)`;
+      : `run ${best}${alternatives}. As a last resort, run ${emptyCommand} (an empty volume)`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
 }
 
@@ -69,10 +91,10 @@ export function otherVolumesCaveat({ switchesWith }: VolumeView, node: string): 
 }
 
 /** A restore to another node would leave the services' other volumes behind, so a promotion must bring those first. */
-function restoreCommand({ name, copy }: VolumeView, node: string | undefined): string {
+function restoreCommand({ name, copy }: VolumeView, { node, restoreNode = "NODE" }: RecoveryNodes): string {
   return node === undefined && copy?.at !== undefined && copy.includesOtherVolumes === true
     ? `davit volume promote ${name} and then davit volume restore ${name}`
-    : `davit volume restore ${name} --node ${node ?? "NODE"}`;
+    : `davit volume restore ${name} --node ${node ?? restoreNode}`;
 }
 
 /** These options have no time, because the data may be much older than its replacement. */
@@ -83,7 +105,7 @@ function replacedDataOptions(
   return replacedData.slice(0, MAX_REPLACED_OPTIONS).map(({ name, node, at, sameMoment }) => {
     const caveat = name.endsWith("-unfinished") ? ", but files may be missing" : "";
     const text = `${commandToBringBack(name, sameMoment)} (replaced data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
-    return { text, at: undefined, isEmpty: false };
+    return { text, at: undefined, isPoorChoice: false };
   });
 }
 
@@ -92,13 +114,15 @@ export function unfinishedSyncAdvice(volume: string, node: string): string {
   return `If a part of the first copy has arrived on ${node}, davit then keeps it as ${volume}.replaced-ID-unfinished`;
 }
 
-/**
- * Returns a warning if the backups may be stored on the same node as the volume's unavailable data. `tiedTo` names the
- * nodes whose data the volume's services use.
- */
-function repositoryCaveat({ backup, nodes, removedNodes = [], tiedTo = nodes }: VolumeView): string {
-  const repository = backup?.repository ?? "";
-  if (repository.startsWith("/")) return `, if ${repository} is a share that NODE has too`;
-  const node = [...tiedTo, ...removedNodes].find((name) => repository.startsWith(`${name}:`));
+/** Returns a warning if the backups may be stored on the same node as the volume's unavailable data. */
+function repositoryCaveat(volume: VolumeView, restoreNode = "NODE"): string {
+  const repository = volume.backup?.repository ?? "";
+  if (repository.startsWith("/")) return `, if ${repository} is a share that ${restoreNode} has too`;
+  const node = dataNodeWithRepository(volume);
   return node === undefined ? "" : `, but it is on ${node} too`;
+}
+
+/** `tiedTo` names the nodes whose data the volume's services use. */
+function dataNodeWithRepository({ backup, nodes, removedNodes = [], tiedTo = nodes }: VolumeView): string | undefined {
+  return [...tiedTo, ...removedNodes].find((name) => backup?.repository?.startsWith(`${name}:`));
 }

@@ -25,7 +25,7 @@ import { withUnservedRoutes } from "./routes.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { standbyProblems } from "./standby.ts";
 import { grantProblems, tokenProblems } from "./tokens.ts";
-import { deletionProblems, volumeProblems } from "./volumes.ts";
+import { deletionProblems, type RemovedNodeOptions, volumeProblems } from "./volumes.ts";
 
 export type ClusterViews = CoordinatorFacts & {
   readonly nodes: readonly NodeView[];
@@ -49,7 +49,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
   readonly ageMsOf: AgeMsOf;
-  readonly addDataHostCommandOf?: (volumeId: string) => string | undefined;
+  readonly removedNodeOptionsOf?: (volumeId: string) => RemovedNodeOptions;
   /** Returns a hint for the user if the task is waiting for the node that stores its volume's data. */
   readonly volumeWaitHintOf: (taskId: string) => string | undefined;
 };
@@ -68,7 +68,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.volumeWaitHintOf),
     ),
     ...views.volumes.flatMap((volume) =>
-      volumeProblems(volume, views.ageMsOf, views.volumes, views.addDataHostCommandOf?.(volume.id)),
+      volumeProblems(volume, views.ageMsOf, views.volumes, views.removedNodeOptionsOf?.(volume.id)),
     ),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),

@@ -16,17 +16,23 @@ import { volumeBackupProblems } from "./volume-backups.ts";
  */
 export const KEPT_COPY_WARNING_MS = 86_400_000;
 
+/** The ways to go on if a volume's node was removed. */
+export type RemovedNodeOptions = {
+  readonly addHostCommand?: string | undefined;
+  readonly restoreNode?: string | undefined;
+};
+
 export function volumeProblems(
   volume: VolumeView,
   ageMsOf: AgeMsOf,
   allVolumes: readonly VolumeView[] = [],
-  addHostCommand?: string,
+  options: RemovedNodeOptions = {},
 ): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
   return [
     blockedVolumeProblem(volume),
     missingDataProblem(volume, ageMsOf),
-    removedNodeProblem(volume, ageMsOf, addHostCommand),
+    removedNodeProblem(volume, ageMsOf, options),
     outsideDataProblem(volume),
     keptCopyProblem(volume, ageMsOf, allVolumes),
     oldCopyWritesProblem(volume, allVolumes),
@@ -80,7 +86,7 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetail
   if (node === undefined) return undefined;
   const advice =
     isMissing === true
-      ? recoveryAdvice(volume, ageMsOf, node)
+      ? recoveryAdvice(volume, ageMsOf, { node })
       : `bring its data back with davit volume import ${name} --node ${node} < FILE, or let the global service start there without it: davit volume adopt ${name} --node ${node}`;
   const removal = services.length === 0 ? ` No service uses it. If it is not needed, run davit volume rm ${name}.` : "";
   return {
@@ -186,14 +192,14 @@ function unplacedReplicaRemedy(volume: VolumeView, allVolumes: readonly VolumeVi
 function removedNodeProblem(
   volume: VolumeView,
   ageMsOf: AgeMsOf,
-  addHostCommand: string | undefined,
+  { addHostCommand, restoreNode }: RemovedNodeOptions,
 ): ProblemDetails | undefined {
   const { name, removedNodes: nodes = [], replaced, services = [] } = volume;
   if (nodes.length === 0) return undefined;
   const advice =
     replaced !== undefined && services.length === 0
       ? `run davit volume rm ${name} --keep-data: it holds only replaced data of ${replaced.volume}`
-      : recoveryAdvice(volume, ageMsOf);
+      : recoveryAdvice(volume, ageMsOf, { restoreNode });
   return {
     kind: "volume_node_removed",
     severity: "warning",
