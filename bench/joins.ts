@@ -11,7 +11,6 @@ const PACKAGES = "docker.io iptables ca-certificates";
 
 async function createHost(lab: Lab, name: string): Promise<void> {
   await lab.add(name, "bare");
-  await lab.localApt(name);
 }
 
 export async function measureJoins(lab: Lab, coordinator: CoordinatorProcess, runs: number): Promise<readonly Row[]> {

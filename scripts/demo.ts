@@ -56,7 +56,6 @@ async function prepare(): Promise<void> {
   await reporter.step("boots three hosts with systemd and an SSH server, and nothing of Docker", async () => {
     await lab.up(HOSTS.length, "bare");
     // The hosts get their packages from this machine, so the demo needs no network.
-    await lab.localApt(...HOSTS);
   });
   await reporter.step("makes the shop's images for a registry of its own", async () => {
     await lab.registryUp();

@@ -177,7 +177,6 @@ export async function startCluster(input: ClusterInput): Promise<Cluster> {
     typeof input.nodes === "number"
       ? await lab.up(input.nodes, input.kind ?? "ready", input.newer)
       : await lab.upWith(input.nodes);
-  if (nodes.length > 0) await lab.localApt(...nodes);
   // preinstall the binary: its upload takes longer than the rest of a join, and the join tests cover it
   for (const node of nodes) await lab.copy(BINARY, node, AGENT_BINARY);
   if (input.registry !== false) await lab.registryUp();

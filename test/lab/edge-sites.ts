@@ -12,7 +12,6 @@ export async function startSites(lab: Lab, sites: Readonly<Record<string, string
   for (const name of GATEWAYS) await cluster.coordinator.must(["node", "update", name, "--gateway", lab.ip(name)]);
   for (const [device, site] of Object.entries(sites)) {
     await lab.addSite(site, "ready", device);
-    await lab.localApt(device);
     await lab.copy(BINARY, device, "/usr/local/bin/davit");
   }
   return cluster;

@@ -257,11 +257,6 @@ export class Lab {
     return this.run("unshape", host);
   }
 
-  /** Makes apt on these hosts use only the lab's package cache. */
-  localApt(...hosts: readonly string[]): Promise<string> {
-    return this.run("local-apt", ...hosts);
-  }
-
   /** Starts a TLS registry with the image `web` in the tags v1, v2, v3, bad and sick. */
   registryUp(): Promise<string> {
     return this.run("registry", "up");

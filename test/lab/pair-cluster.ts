@@ -98,7 +98,6 @@ export async function startPairCluster({
   const names = Array.from({ length: nodes }, (_, at) => `n${at + 1}`);
   await lab.up(disk === undefined ? nodes : 0, "ready");
   if (disk !== undefined) for (const name of names) await lab.add(name, "ready", { disk });
-  await lab.localApt(...names);
   for (const name of names) await lab.copy(BINARY, name, AGENT_BINARY);
   await lab.registryUp();
   await lab.on("n1", `${AGENT_BINARY} install --listen 0.0.0.0:${API_PORT}`);

@@ -21,7 +21,6 @@ export async function newHost(name: string): Promise<string> {
   await lab.run("up", "0");
   if (existsSync(joinPath(lab.directory, "hosts", name))) await lab.destroy(name);
   await lab.add(name, "bare");
-  await lab.localApt(name);
   return lab.ip(name);
 }
 

@@ -62,7 +62,6 @@ function saveJson(name: string, value: unknown): void {
 async function install(program: string): Promise<InstalledCoordinator> {
   const nodes = await lab.up(2, "ready");
   await lab.addSite("branch", "ready", "e1");
-  await lab.localApt(...nodes, "e1");
   await lab.registryUp();
   for (const node of nodes) {
     await lab.copy(program, node, AGENT_BINARY);
@@ -133,7 +132,6 @@ async function nodeWithout(coordinator: CoordinatorProcess, volume: string): Pro
 /** Adds a standby and stops it. The primary then continues alone, so its data can be opened without the hosts. */
 async function addStandby(coordinator: InstalledCoordinator, program: string): Promise<void> {
   await lab.add("n3", "ready");
-  await lab.localApt("n3");
   await lab.copy(program, "n3", AGENT_BINARY);
   await joinNodes(lab, coordinator, ["n3"]);
   await coordinator.must(["standby", "add", "n2"], { timeoutMs: 300_000 });

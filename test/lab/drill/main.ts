@@ -62,7 +62,6 @@ async function start(seed: string): Promise<void> {
 async function startCluster(): Promise<void> {
   await lab.up(1, "ready");
   for (const host of HOSTS.slice(1)) await lab.add(host, "ready", { disk: "3G" });
-  await lab.localApt(...HOSTS);
   for (const host of HOSTS) await lab.copy(BINARY, host, AGENT_BINARY);
   await lab.registryUp();
   await coordinator.start();

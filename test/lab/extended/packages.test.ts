@@ -28,7 +28,6 @@ beforeAll(async () => {
   await cleanLab(lab);
   await lab.up(2, "ready");
   await Promise.all([lab.add(HOME, "bare", { isNewer: true }), lab.add(OTHER, "bare")]);
-  await lab.localApt(HOME, OTHER);
   await lab.registryUp();
   current = readFileSync(BINARY);
   folder = mkdtempSync(join(lab.directory, "data-packages-"));

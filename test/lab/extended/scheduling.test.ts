@@ -151,7 +151,6 @@ test("after a node joins, a rebalance moves exactly the tasks that it planned to
   const stack = new LabStack(cluster, "even");
   await stack.mustDeploy({ web: { image: stack.image("v1"), deploy: { replicas: 6 }, ...SLOW } });
   await lab.add("n3", "ready");
-  await lab.localApt("n3");
   await joinNodes(lab, cluster.coordinator, ["n3"]);
   const before = await stack.tasks("web");
   const plan = await cluster.coordinator.json<RebalanceView>(["rebalance", "--dry-run"]);

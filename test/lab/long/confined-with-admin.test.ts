@@ -38,7 +38,6 @@ let tokenVariables = "";
 beforeAll(async () => {
   await cleanLab(lab);
   await lab.up(1, "ready");
-  await lab.localApt("n1");
   await lab.registryUp();
   await lab.copy(BINARY, "n1", "/root/davit");
   await lab.copy(lab.identityPath, "n1", "/root/.ssh/id_ed25519");

@@ -49,7 +49,6 @@ async function remedyFor(kind: ClusterProblem["kind"], reason: string): Promise<
 
 async function addFreshHost(host: string): Promise<void> {
   await lab.add(host, "ready");
-  await lab.localApt(host);
   await lab.copy(BINARY, host, AGENT_BINARY);
 }
 

@@ -66,7 +66,6 @@ test("backups count again when their host rejoins with its disk", async () => {
 test("after their host is reinstalled, no backup is shown, and the remedy starts again", async () => {
   await lab.destroy("n2");
   await lab.add("n2", "ready");
-  await lab.localApt("n2");
   await waitUntil("n2 is lost", 120_000, async () => (await davit("node", "ls")).includes("lost"));
   const flags = ["--name", "n2", "--yes", "--accept-host-key", "--identity", lab.identityPath];
   await cluster.coordinator.must(["node", "add", `root@${lab.ip("n2")}`, ...flags], { timeoutMs: 240_000 });

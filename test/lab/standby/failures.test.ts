@@ -121,7 +121,6 @@ describe("the primary continues", () => {
 
   test("when the host of the witness (the tie-breaking node) loses power, no write is delayed, and a fourth node becomes the witness", async () => {
     await lab.add("n4", "ready");
-    await lab.localApt("n4");
     await joinNodes(lab, cluster.coordinator, ["n4"]);
     await cluster.coordinator.must(["node", "drain", "n4"]);
     const { outageMs, before, after } = await runFault(cluster, {

@@ -108,7 +108,7 @@ beforeAll(async () => {
   await lab.registryUp();
   const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
   const postgres = await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
-  await lab.localApt(...(await lab.up(3, "ready")));
+  await lab.up(3, "ready");
   await startSwarm(stackFiles(`${lab.registry}/web:v1`, postgres));
   for (const folder of [".ssh", "bin"]) mkdirSync(join(home, folder), { mode: 0o700 });
   copyFileSync(lab.identityPath, join(home, ".ssh/id_ed25519"));

@@ -28,7 +28,6 @@ beforeAll(async () => {
   const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
   await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
   await lab.up(HOSTS.length, "ready");
-  await lab.localApt(...HOSTS);
   const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
   for (const host of HOSTS) {
     await lab.on(host, `echo '${mirror}' >/etc/docker/daemon.json`);
