@@ -267,6 +267,12 @@ export type HostPort = {
   readonly protocol: PortProtocol;
 };
 
+/** Why a task replaces another. An `update` is any rollout, also a restart or a rollback. */
+export type StartCause = "update" | "drain" | "rebalance" | "node_lost" | "engine_down";
+
+/** Why a task is stopped. `trial_ended` is for the version that loses when a canary or blue-green update ends. */
+export type StopCause = "update" | "rebalance" | "lease_expired" | "trial_ended";
+
 /** Ids of generic resources, by resource name. */
 export type GenericResourceIds = Readonly<Record<string, readonly string[]>>;
 
@@ -287,6 +293,9 @@ export type Task = {
   readonly desired: DesiredState;
   /** The reason for `desired`, such as "replaced: n2 is lost" or "scaled to 2". */
   readonly desiredReason: string;
+  /** The reasons as values, for the checks of the simulator. Absent for other reasons, and before davit 0.4.0. */
+  readonly startCause?: StartCause;
+  readonly stopCause?: StopCause;
   readonly createdAtMs: WallMs;
   /** For a task of a global service: the only node on which it may run. */
   readonly boundNodeId?: NodeId;

@@ -45,10 +45,18 @@ export type Rollout = {
   /** When the new tasks of a canary or blue-green update were promoted (accepted), which ended their trial. */
   readonly promotedAtMs?: WallMs;
   /** Set while paused: the previous state, the time of the pause, and whether a user paused it. */
-  readonly paused?: { readonly previousState: RolloutState; readonly atMs: WallMs; readonly isManual: boolean };
+  readonly paused?: {
+    readonly previousState: RolloutState;
+    readonly atMs: WallMs;
+    readonly isManual: boolean;
+    /** Absent for other failures, and before davit 0.4.0. */
+    readonly cause?: PauseCause;
+  };
   /** How many promote and resume requests have been handled. Absent means none. */
   readonly handledRequests?: Omit<RolloutRequest, "paused">;
 };
+
+export type PauseCause = "no_progress";
 
 export type UpdateStatus = {
   readonly state: "updating" | "paused" | "completed" | "rollback_started" | "rollback_paused" | "rollback_completed";

@@ -65,7 +65,8 @@ export function resolveDuplicates(
   const isSuperseded = (task: EvaluatedTask): boolean =>
     preferredTask !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;
   for (const task of reachableTasks)
-    if (isSuperseded(task)) builder.stopGracefully(task, `updated to version ${preferredTask?.record.specVersion}`);
+    if (isSuperseded(task))
+      builder.stopGracefully(task, `updated to version ${preferredTask?.record.specVersion}`, "update");
   const remainingTasks = reachableTasks.filter((task) => !isSuperseded(task));
   const movingPair = replacementPairs(remainingTasks).find(
     ({ original }) => reasonToMove(view, original) !== undefined,
@@ -146,7 +147,7 @@ function isRequestedMove({ service }: ServiceSnapshot, { original, replacement }
 /** Finishes a requested move: the replacement takes over as soon as it is healthy. */
 function resolveRequestedMove(builder: PlanBuilder, { original, replacement }: ReplacementPair): void {
   const nodeName = builder.view.nodeName(replacement.record.nodeId);
-  if (replacement.isHealthy) builder.stopGracefully(original, `rebalanced to ${nodeName}`);
+  if (replacement.isHealthy) builder.stopGracefully(original, `rebalanced to ${nodeName}`, "rebalance");
   else if (replacement.hasFailed) builder.stopGracefully(replacement, `it does not work on ${nodeName}`);
   else if (replacement.isCompleted)
     builder.stopGracefully(replacement, "it has completed, and the previous task still runs");

@@ -4,7 +4,7 @@
 import { pinAfterPlacement } from "../facts/tied-nodes.ts";
 import { hasTerminated, awaitsStartOrder } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
-import type { Service, ServiceVersion, Task } from "../model/records.ts";
+import type { Service, ServiceVersion, StartCause, StopCause, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
 import type { Allocation, Placement } from "../place/place.ts";
 import { placementRequest, volumeNames } from "../place/placement-request.ts";
@@ -25,6 +25,7 @@ export type NewTask = {
   readonly slot: number;
   readonly version: number;
   readonly reason: string;
+  readonly cause?: StartCause | undefined;
   readonly replaces?: TaskId | undefined;
   /** The number of the job run that the task belongs to. */
   readonly run?: number;
@@ -92,6 +93,7 @@ export class PlanBuilder {
       forceUpdateCount: service.forceUpdateCount,
       desired: "running",
       desiredReason: input.reason,
+      ...(input.cause && { startCause: input.cause }),
       createdAtMs: this.view.nowMs,
       hostPorts: [],
       volumes: volumeNames(template, input.slot),
@@ -168,13 +170,13 @@ export class PlanBuilder {
    * Stops a task gracefully by removing it from the routes first (the "deregister" step). That step is skipped if the
    * task has no running container or its node is lost. An unplaced task is deleted (the "removeTask" step).
    */
-  stopGracefully(task: EvaluatedTask, reason: string): void {
+  stopGracefully(task: EvaluatedTask, reason: string, cause?: StopCause): void {
     const { record, status, isOnLostNode } = task;
     if (record.deregistration !== undefined || !this.view.recordStop(record)) return;
     if (record.nodeId === undefined) {
       this.steps.push({ kind: "removeTask", taskId: record.id, isImmediate: true });
     } else if (isOnLostNode || hasTerminated(status) || awaitsStartOrder(record)) {
-      this.#stop(task, reason);
+      this.#stop(task, reason, cause);
     } else {
       // The current routes still contain the task; the next generation will not.
       const { nowMs, nextRoutesGeneration } = this.view;
@@ -184,6 +186,7 @@ export class PlanBuilder {
         routesGeneration: nextRoutesGeneration,
         atMs: nowMs,
         reason,
+        ...(cause && { cause }),
       });
     }
   }
@@ -194,7 +197,12 @@ export class PlanBuilder {
    * replacement for all clients. If the Compose file sets a drain time (`reach.drainMs`), the task is stopped
    * gracefully instead.
    */
-  stopForReplacement({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
+  stopForReplacement(
+    { tasks, versionOf }: ServiceSnapshot,
+    task: EvaluatedTask,
+    reason: string,
+    cause?: StopCause,
+  ): void {
     const { record, status, isOnLostNode } = task;
     const isNotRunning = record.nodeId === undefined || isOnLostNode || hasTerminated(status);
     const isServing = (other: EvaluatedTask): boolean =>
@@ -204,11 +212,11 @@ export class PlanBuilder {
       other.record.weight > 0 &&
       !this.view.isStopping(other.record);
     const hasDrainTime = versionOf(record.specVersion)?.spec.reach?.drainMs !== undefined;
-    if (isNotRunning || hasDrainTime || tasks.some(isServing)) return this.stopGracefully(task, reason);
-    if (record.deregistration === undefined && this.view.recordStop(record)) this.#stop(task, reason, true);
+    if (isNotRunning || hasDrainTime || tasks.some(isServing)) return this.stopGracefully(task, reason, cause);
+    if (record.deregistration === undefined && this.view.recordStop(record)) this.#stop(task, reason, cause, true);
   }
 
-  #stop({ record, template }: EvaluatedTask, reason: string, isLastServing = false): void {
+  #stop({ record, template }: EvaluatedTask, reason: string, cause?: StopCause, isLastServing = false): void {
     const stopGenerationField =
       template?.onLeaseLost === "stop" ? { stopGeneration: this.view.nextRoutesGeneration } : {};
     const lastServingField = isLastServing ? { isLastServing: true as const } : {};
@@ -217,6 +225,7 @@ export class PlanBuilder {
       taskId: record.id,
       atMs: this.view.nowMs,
       reason,
+      ...(cause && { cause }),
       ...lastServingField,
       ...stopGenerationField,
     });

@@ -21,7 +21,7 @@ import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
 import { nodesSharingOutage, reasonToStayOnEdgeNode } from "./lost-edge-tasks.ts";
 import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
-import type { PlanBuilder } from "./plan-builder.ts";
+import type { NewTask, PlanBuilder } from "./plan-builder.ts";
 import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts";
 import { needsStopFirst } from "./stop-first.ts";
@@ -111,7 +111,7 @@ function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, 
     builder.setWaitReason(task, { reason: describeFailoverDelay(view, nodeId, afterMs) });
     return false;
   }
-  builder.stopGracefully(task, `${view.nodeName(nodeId)} is lost, and the task's lease has expired`);
+  builder.stopGracefully(task, `${view.nodeName(nodeId)} is lost, and the task's lease has expired`, "lease_expired");
   return true;
 }
 
@@ -189,6 +189,7 @@ function refill(
     slot,
     version,
     reason: refillReason(view, snapshot, lostTask, lastEndedTask),
+    cause: lostTask && (lostTask.isDownDuringEngineOutage ? "engine_down" : "node_lost"),
     nodesToAvoid: nodesOf(failures).union(nodesSharingOutage(view, lostTask)),
     replaces: predecessor?.record.id,
     boundNodeId,
@@ -417,7 +418,8 @@ function replace(
   reason: string,
 ): void {
   const { view } = builder;
-  const input = { slot, version, reason, replaces: task.record.id };
+  const cause = view.node(task.record.nodeId)?.availability === "drain" ? "drain" : undefined;
+  const input: NewTask = { slot, version, reason, cause, replaces: task.record.id };
   if (!isStopFirst(snapshot, version)) return builder.createTask(snapshot, input);
   const placement = mayPrepareVersion(snapshot, version)
     ? view.simulatePlacement(snapshot.service, version, { slot, replacedTask: task })
@@ -457,5 +459,12 @@ function startRequestedMove(
   if (!builder.view.wouldFit(service, specVersion, { slot, boundNodeId: move.nodeId }) || !budget.tryConsume(task))
     return;
   const reason = `rebalanced from ${builder.view.nodeName(nodeId)}`;
-  builder.createTask(snapshot, { slot, version: specVersion, reason, replaces: id, targetNode: move.nodeId });
+  builder.createTask(snapshot, {
+    slot,
+    version: specVersion,
+    reason,
+    cause: "rebalance",
+    replaces: id,
+    targetNode: move.nodeId,
+  });
 }

@@ -6,7 +6,16 @@ import type { NodeId, TaskId, VolumeId } from "../model/ids.ts";
 import { assertNever } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Move } from "../model/move.ts";
-import type { Change, GenericResourceIds, HostPort, RecordKind, Service, Task, Volume } from "../model/records.ts";
+import type {
+  Change,
+  GenericResourceIds,
+  HostPort,
+  RecordKind,
+  Service,
+  StopCause,
+  Task,
+  Volume,
+} from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { withoutWaitFields, type Wait, waitFields } from "./wait.ts";
@@ -60,6 +69,7 @@ export type Step =
       readonly routesGeneration: number;
       readonly atMs: number;
       readonly reason: string;
+      readonly cause?: StopCause;
     }
   /**
    * Second phase of a stop: orders the agent to shut the task down. `isLastServing` keeps the task in the routes until
@@ -70,6 +80,7 @@ export type Step =
       readonly taskId: TaskId;
       readonly atMs: number;
       readonly reason: string;
+      readonly cause?: StopCause;
       readonly isLastServing?: true;
       /**
        * The first generation (version) of the node's assignments that orders the task to stop. Set only for a task that
@@ -258,13 +269,19 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
     case "deregister": {
       const deregistration = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
-      return (task) => ({ ...task, desiredReason: step.reason, deregistration });
+      return (task) => ({
+        ...task,
+        desiredReason: step.reason,
+        ...(step.cause && { stopCause: step.cause }),
+        deregistration,
+      });
     }
     case "stop":
       return (task) => ({
         ...withoutWaitFields(task),
         desired: "shutdown",
         desiredReason: step.reason,
+        ...(step.cause && { stopCause: step.cause }),
         endedAtMs: step.atMs,
         ...(step.isLastServing === undefined ? {} : { isLastServing: step.isLastServing }),
         ...(step.stopGeneration === undefined ? {} : { stopGeneration: step.stopGeneration }),

@@ -172,10 +172,10 @@ export class LeaseChecks extends BaseObserver {
     const { state } = coordinating.queue;
     const before = task.replaces === undefined ? undefined : state.task.get(task.replaces);
     if (before?.nodeId === undefined || !isMarkedLost(coordinating, before.nodeId)) return;
-    if (!task.desiredReason.endsWith("is lost")) return;
+    if (task.startCause !== "node_lost") return;
     // There is no wait for a task that an update stopped. The update, or its rollback, continues on other nodes.
     const now = taskAfterCommit(commit, before);
-    if (now.desired !== "running" && !now.desiredReason.includes("is lost")) return;
+    if (now.desired !== "running" && now.stopCause !== "lease_expired") return;
     // A task that was stopped earlier was already checked then.
     if (before.desired === "running") this.#checkFailoverDelay(coordinating, task, before.nodeId);
     if (before.desired === "running") this.#checkDataAvailable(coordinating, before, task);
@@ -206,7 +206,7 @@ export class LeaseChecks extends BaseObserver {
 
   #checkLeaseExpiryStop(coordinating: RunningCoordinator, before: Task, task: Task): void {
     const isEnd = before.desired === "running" && task.desired !== "running";
-    if (isEnd && task.nodeId !== undefined && task.desiredReason.endsWith("is lost, and the task's lease has expired"))
+    if (isEnd && task.nodeId !== undefined && task.stopCause === "lease_expired")
       this.#checkFailoverDelay(coordinating, task, task.nodeId);
   }
 

@@ -74,7 +74,7 @@ export class MoveChecks extends BaseObserver {
   // --- S8
 
   #checkReplacementHealthy(state: MutableState, before: Task, task: Task): void {
-    if (!task.desiredReason.startsWith("rebalanced to") || !this.#isHealthy(state, before)) return;
+    if (task.stopCause !== "rebalance" || !this.#isHealthy(state, before)) return;
     const isServed = this.#slot(state, task).some((other) => other.id !== task.id && this.#isHealthy(state, other));
     this.#findings.check("S8", isServed, () => `${nameOf(state, task)} leaves for a rebalance, and no other one works`);
   }
@@ -83,8 +83,7 @@ export class MoveChecks extends BaseObserver {
 
   #checkParallelism(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
-    const isMove = (one: Task): boolean =>
-      /is draining$|^rebalanced from/.test(one.desiredReason) && one.replaces !== undefined;
+    const isMove = (one: Task): boolean => one.startCause === "drain" || one.startCause === "rebalance";
     if (service?.mode.kind !== "replicated" || !isMove(task)) return;
     const { parallelism: fixed = 0, parallelismPercent: percent } =
       specOf(state, service.id, service.version)?.update ?? {};

@@ -34,7 +34,7 @@ export class ParallelismChecks {
 
   created(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
-    if (service === undefined || !task.desiredReason.startsWith("updates from")) return;
+    if (service === undefined || task.startCause !== "update") return;
     if (task.isPrepareOnly !== true) return this.#checkParallelism(state, service, task);
     const { parallelism = 0 } = this.#queries.policyOf(state, service) ?? {};
     if (parallelism === 0 || this.#mayReplaceAll(state, service)) return;
@@ -53,7 +53,7 @@ export class ParallelismChecks {
     const isPrepared = [...state.task.values()].some(
       ({ isPrepareOnly, replaces, desired }) => isPrepareOnly === true && replaces === task.id && desired === "running",
     );
-    if (service === undefined || !isPrepared || !task.desiredReason.startsWith("updated to version")) return;
+    if (service === undefined || !isPrepared || task.stopCause !== "update") return;
     this.#checkParallelism(state, service, task);
   }
 
@@ -72,10 +72,13 @@ export class ParallelismChecks {
     const policy = this.#queries.policyOf(state, service);
     if (policy === undefined || policy.parallelism === 0 || this.#mayReplaceAll(state, service)) return;
     const startedAtMs = state.rollout.get(service.id)?.startedAtMs ?? 0;
+    // A restart keeps the version.
+    const isNew = (other: Task): boolean =>
+      other.specVersion === service.version && other.forceUpdateCount >= service.forceUpdateCount;
     const isUnderWay = (other: Task): boolean =>
-      other.specVersion === service.version &&
+      isNew(other) &&
       other.createdAtMs >= startedAtMs &&
-      other.desiredReason.startsWith("updates from") &&
+      other.startCause === "update" &&
       !this.#queries.isGone(state, other);
     // A failure that the policy tolerates does not block other slots.
     const isDecided = (other: Task): boolean =>
@@ -84,9 +87,7 @@ export class ParallelismChecks {
       .slotsOf(state, service)
       .filter(
         ({ live }) =>
-          live.some(isUnderWay) &&
-          !awaitsStartOrder(live) &&
-          !live.some((other) => other.specVersion === service.version && isDecided(other)),
+          live.some(isUnderWay) && !awaitsStartOrder(live) && !live.some((other) => isNew(other) && isDecided(other)),
       ).length;
     this.#findings.check(
       "S9",

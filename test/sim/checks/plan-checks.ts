@@ -291,7 +291,7 @@ export class PlanChecks extends BaseObserver {
 
   #checkEnoughHealthy(state: MutableState, before: Task, task: Task): void {
     const service = state.service.get(task.serviceId);
-    if (service === undefined || !task.desiredReason.startsWith("updated to version")) return;
+    if (service === undefined || task.stopCause !== "update") return;
     const policy = this.#policyOf(state, service);
     if (policy === undefined || policy.parallelism === 0 || !this.#isHealthy(state, before)) return;
     const slots = this.#slotsOf(state, service);

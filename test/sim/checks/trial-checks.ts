@@ -78,7 +78,7 @@ export class TrialChecks {
     if (service === undefined) return;
     const isShuttingDown =
       before !== undefined && before.deregistration === undefined && task.deregistration !== undefined;
-    if (isShuttingDown && /is no longer a rollback target$|is not on trial any more$/.test(task.desiredReason))
+    if (isShuttingDown && task.stopCause === "trial_ended")
       this.#findings.check(
         "S11",
         hashOf(state, task) !== hashOf(state, { ...task, specVersion: service.version }) ||
@@ -90,7 +90,7 @@ export class TrialChecks {
     if (isShuttingDown && (phase === "trial" || phase === "switched") && !isNewTask(state, rollout, task))
       this.#findings.check(
         "S10",
-        !task.desiredReason.startsWith("updated to version"),
+        task.stopCause !== "update",
         () =>
           `${service.name}.${task.slot} of version ${task.specVersion} goes while ${rollout.toVersion} is in ${phase}`,
       );
@@ -186,7 +186,7 @@ export class TrialChecks {
       this.#progress.set(next.id, { ...rest, sinceMs: rest.sinceMs + nowMs - pausedAtMs });
       return;
     }
-    if (isSame && before.state !== next.state && next.message.startsWith("paused: no progress")) {
+    if (isSame && before.state !== next.state && next.paused?.cause === "no_progress") {
       // A user may roll back to the rollout's target before a later update has started. The rollout then keeps its
       // original policy.
       const policy = specOf(state, service)?.[before.state === "rolling_back" ? "rollback" : "update"];

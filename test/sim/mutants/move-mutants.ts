@@ -13,9 +13,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "a rebalanced task stops before its replacement is healthy",
     in: "resolveRequestedMove",
-    find: "if (replacement.isHealthy) builder.stopGracefully(original, `rebalanced to ${nodeName}`);",
-    replace:
-      "if (replacement.record.id !== original.record.id) builder.stopGracefully(original, `rebalanced to ${nodeName}`);",
+    find: "if (replacement.isHealthy)",
+    replace: "if (replacement.record.id !== original.record.id)",
   },
   {
     name: "the move budget ignores moves in progress",

@@ -237,7 +237,7 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a task is stopped before it is removed from the routes",
     in: "PlanBuilder.stopGracefully",
-    find: 'this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextRoutesGeneration, atMs: nowMs, reason });',
+    find: 'this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextRoutesGeneration, atMs: nowMs, reason, ...(cause && { cause }) });',
     replace: "this.#stop(task, reason);",
   },
   {

@@ -98,7 +98,7 @@ export class SiteChecks extends BaseObserver {
     const before = state.task.get(task.replaces ?? "");
     const node = state.node.get(before?.nodeId ?? "");
     if (before?.desired !== "running" || node?.edge === undefined || node.confirmedDeadAtMs !== undefined) return;
-    if (!task.desiredReason.endsWith(" is lost") || specOf(state, before)?.template.onLeaseLost === "stop") return;
+    if (task.startCause !== "node_lost" || specOf(state, before)?.template.onLeaseLost === "stop") return;
     this.#findings.check(
       "E2",
       task.nodeId !== undefined || task.waitsFor !== undefined,

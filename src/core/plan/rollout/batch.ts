@@ -118,7 +118,7 @@ export function makeRoomForNewTasks(
     if (mayBePrepared(view, replacement.template, allocation, oldTask))
       builder.prepareWaitingTask(snapshot, replacement, allocation, oldTask.record);
     else if (!hasHealthyTask({ active }) || remainingStops-- > 0)
-      builder.stopForReplacement(snapshot, oldTask, `updated to version ${specVersion}`);
+      builder.stopForReplacement(snapshot, oldTask, `updated to version ${specVersion}`, "update");
   }
   return builder.steps.length > stepCountBefore;
 }
@@ -174,13 +174,14 @@ function prepareReplacement(
 ): void {
   const { version } = snapshot.service;
   const input = { slot, boundNodeId, version, reason: updateReason(version, oldTask), replaces: oldTask.record.id };
-  builder.prepareReplacement(snapshot, input, allocation, oldTask.record);
+  builder.prepareReplacement(snapshot, { ...input, cause: "update" }, allocation, oldTask.record);
 }
 
 /** Stops the outdated tasks of a slot whose replacement is prepared. */
 function stopOutdatedTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { active }: Slot): void {
   for (const task of active)
-    if (!task.isCurrent) builder.stopForReplacement(snapshot, task, `updated to version ${snapshot.service.version}`);
+    if (!task.isCurrent)
+      builder.stopForReplacement(snapshot, task, `updated to version ${snapshot.service.version}`, "update");
 }
 
 function replaceTask(
@@ -197,6 +198,7 @@ function replaceTask(
     slot: slot.slot,
     version: service.version,
     reason: updateReason(service.version, oldTask),
+    cause: "update",
     replaces: oldTask.record.id,
     boundNodeId: slot.boundNodeId,
     // An unplaced task does not need to stop, but its predecessor may still be terminating.
@@ -207,7 +209,7 @@ function replaceTask(
   });
   for (const task of slot.active)
     if (order === "stop-first" || task.record.nodeId === undefined)
-      builder.stopForReplacement(snapshot, task, `updated to version ${service.version}`);
+      builder.stopForReplacement(snapshot, task, `updated to version ${service.version}`, "update");
 }
 
 /**

@@ -8,7 +8,7 @@ import { closedPortReason } from "../../facts/served-ports.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import { renderGrants } from "../../model/grants.ts";
 import type { TaskId } from "../../model/ids.ts";
-import type { Rollout, RolloutState } from "../../model/rollout.ts";
+import type { PauseCause, Rollout, RolloutState } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
@@ -125,6 +125,7 @@ function failRollout(
   rollout: Rollout,
   policy: UpdatePolicy,
   reason: string,
+  cause?: PauseCause,
 ): void {
   const { service } = snapshot;
   const { nowMs } = builder.view;
@@ -132,7 +133,7 @@ function failRollout(
   const rollbackVersion = shouldRollBack ? builder.view.fallbackVersion(service, rollout) : undefined;
   if (rollbackVersion === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
-    const pauseInfo = { previousState: rollout.state, atMs: nowMs, isManual: false };
+    const pauseInfo = { previousState: rollout.state, atMs: nowMs, isManual: false, ...(cause && { cause }) };
     // Mark all earlier resume requests as handled, so that they do not end this pause.
     const handledRequests = {
       promotions: rollout.handledRequests?.promotions ?? 0,
@@ -193,7 +194,7 @@ export function failOnProgressDeadline(
 ): void {
   const deadline = formatRoundedDuration(progressDeadlineMs(policy));
   const reason = `no progress for ${deadline}: it waited for ${describeWait(builder.view, slots)}`;
-  failRollout(builder, snapshot, rollout, policy, reason);
+  failRollout(builder, snapshot, rollout, policy, reason, "no_progress");
 }
 
 /** Describes what a rollout is waiting for in these slots. */

@@ -141,12 +141,12 @@ export function stopSupersededTasks(builder: PlanBuilder, snapshot: ServiceSnaps
   if (phaseOf(rollout) === "trial") {
     for (const task of activeTasks)
       if (isNewTask(task) && !task.isCurrent)
-        builder.stopGracefully(task, `version ${rollout.toVersion} is not on trial any more`);
+        builder.stopGracefully(task, `version ${rollout.toVersion} is not on trial any more`, "trial_ended");
     return;
   }
   for (const task of activeTasks) {
     if (isNewTask(task) || task.isCurrent) continue;
-    builder.stopGracefully(task, `version ${task.record.specVersion} is no longer a rollback target`);
+    builder.stopGracefully(task, `version ${task.record.specVersion} is no longer a rollback target`, "trial_ended");
   }
 }
 
