@@ -16,6 +16,7 @@ import {
   CHANGES_KEPT_PER_ACTOR,
   HISTORY_LIMIT,
   DENIED_REQUEST_HISTORY_LIMIT,
+  StoreDatabase,
 } from "../../workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
 
@@ -60,6 +61,15 @@ describe("the SQLite store", () => {
       [12_000, 12],
     ]);
     await store.close();
+  });
+
+  // Mutants do not reach the store's worker thread, so this test opens the database itself.
+  test("the database deletes the events beyond its limit", () => {
+    const database = new StoreDatabase(newDir());
+    database.beginEpoch({ epoch: 1, nonce: "a" }, 1);
+    database.commit(commitOf(1, [], { events: Array.from({ length: HISTORY_LIMIT + 1 }, () => event) }));
+    expect(database.events(0, 2 * HISTORY_LIMIT).events.length).toBe(HISTORY_LIMIT);
+    database.close();
   });
 
   test.each([1, 60])(

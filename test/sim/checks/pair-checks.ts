@@ -42,7 +42,7 @@ export class PairChecks extends BaseObserver {
     pair.onUnknownClock = () => {
       const [first, second] = pair.machines.map(({ clock }) => clock.nowMs());
       // The difference between the wall clocks then counts as time that has passed.
-      if (first !== second) findings.waive(/^(S10|S11|S15|L2 progress deadline)/);
+      if (first !== second) findings.waive(/^(S10|S11|S15|S20 delay without an engine|L2 progress deadline)/);
     };
     cluster.simulation.observers.push(this);
   }

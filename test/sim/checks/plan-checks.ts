@@ -11,6 +11,7 @@ import type { Commit } from "../../../src/ports/store.ts";
 import { predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
+import { EngineDelayCheck } from "./engine-delay-check.ts";
 import { isEdgeNodeOffline, isEngineDown, isNodeGone, isOutOfAllRoutes, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { hasHandedOver, type HostContainers, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
@@ -35,6 +36,7 @@ export class PlanChecks extends BaseObserver {
   readonly #failed = new Set<string>();
   readonly #rollbacks = new UserRollbacks();
   readonly #trials: TrialChecks;
+  readonly #engineDelay: EngineDelayCheck;
   readonly #parallelism: ParallelismChecks;
   readonly #withdrawnMs = new Map<string, number>();
 
@@ -45,6 +47,7 @@ export class PlanChecks extends BaseObserver {
     this.#hosts = hosts;
     this.#members = members;
     this.#trials = new TrialChecks(findings);
+    this.#engineDelay = new EngineDelayCheck(findings);
     this.#parallelism = new ParallelismChecks(findings, {
       policyOf: (state, service) => this.#policyOf(state, service),
       slotsOf: (state, service) => this.#slotsOf(state, service),
@@ -104,6 +107,7 @@ export class PlanChecks extends BaseObserver {
       case "taskStatus":
         return this.#trials.status(change.record, this.#nowMs);
       case "nodeStatus":
+        this.#engineDelay.nodeStatus(state, change.record, this.#nowMs);
         return this.#trials.nodeStatus(change.record, this.#nowMs);
       default:
     }
@@ -118,6 +122,7 @@ export class PlanChecks extends BaseObserver {
     if (before === undefined) {
       this.#checkVersionNotFailed(state, task);
       this.#parallelism.created(state, task);
+      this.#engineDelay.created(state, task, this.#nowMs);
     }
     if (task.nodeId !== undefined && before?.nodeId === undefined) this.#checkPlacement(state, task, task.nodeId);
     const isWithdrawn = task.deregistration !== undefined && before?.deregistration === undefined;

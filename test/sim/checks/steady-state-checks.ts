@@ -16,7 +16,6 @@ import { isPaused } from "../../../src/core/facts/rollouts.ts";
 import { stepToChanges } from "../../../src/core/plan/step.ts";
 import { describeStep } from "../../../src/core/plan/describe-step.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
-import { KEPT_ENTRIES } from "../fakes/sim-store.ts";
 import { alwaysSucceeds } from "../workload/jobs.ts";
 import { isWorkingImage } from "../workload/services.ts";
 import type { Cluster } from "../world/cluster.ts";
@@ -339,7 +338,7 @@ function checkPlanIsEmpty({ running }: Cluster): readonly UnmetCondition[] {
 
 // --- S21
 
-function checkHistoryLimits({ state, machine }: Cluster): readonly UnmetCondition[] {
+function checkHistoryLimits({ state }: Cluster): readonly UnmetCondition[] {
   const found: UnmetCondition[] = [];
   const report = (what: string): void => void found.push({ invariant: "S21", sentence: what });
   for (const service of state.service.values()) {
@@ -361,6 +360,5 @@ function checkHistoryLimits({ state, machine }: Cluster): readonly UnmetConditio
   }
   for (const task of state.task.values())
     if (!state.service.has(task.serviceId)) report(`task ${task.id} of a removed service is kept`);
-  if (machine.file.events.length > 2 * KEPT_ENTRIES) report(`${machine.file.events.length} events are kept`);
   return found;
 }

@@ -13,7 +13,7 @@ import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
 /** The number of events, and of audit entries, that the real store keeps. */
-export const KEPT_ENTRIES = 10_000;
+const KEPT_ENTRIES = 10_000;
 
 export const SIM_SCHEMA = 15;
 

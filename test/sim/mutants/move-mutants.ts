@@ -53,4 +53,18 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     find: "return untilMs !== undefined && view.isDue(untilMs);",
     replace: "return untilMs !== undefined && untilMs < 0;",
   },
+  {
+    name: "a restart prepares the tasks of all slots at once",
+    in: "planBatch",
+    find: "let remainingPreparations = policy.parallelism === 0",
+    replace:
+      "let remainingPreparations = policy.parallelism === 0 || snapshot.rollout?.fromVersion === snapshot.service.version",
+  },
+  {
+    name: "replace_after is ignored while the engine is down",
+    in: "engineWaitReason",
+    find: "task.record.nodeId, replaceAfterMs",
+    replace: "task.record.nodeId",
+    faults: ["engine away for long"],
+  },
 ];

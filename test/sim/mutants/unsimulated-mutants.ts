@@ -1,4 +1,4 @@
-// Lists the mutants of volumes and backups in code that the simulator does not run, such as the calls of rsync, tar and
+// Lists the mutants in code that the simulator does not run, such as the calls of rsync, tar and
 // restic. Each names the unit test that must catch it.
 
 import type { Mutant } from "./mutant.ts";
@@ -302,5 +302,12 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "|| !backend.world().state.node.has(currentNodeId)",
     replace: "",
     test: { file: "test/cli/volume-node-removal.test.ts", title: "old copy of data on a removed node" },
+  },
+  {
+    name: "old events are never deleted",
+    in: "StoreDatabase.#trimHistory",
+    find: "this.#trimEvents();",
+    replace: "",
+    test: { file: "test/store/store.test.ts", title: "deletes the events beyond its limit" },
   },
 ];
