@@ -1,5 +1,6 @@
-// Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
-// with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
+// Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated or a
+// large sweep never used a check, and with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets
+// the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
 // [--stop] [--progress] [--pair] [--sites] [--volumes [--actions a,b]]
 
@@ -18,6 +19,8 @@ import {
   renderViolation,
   renderMatrix,
   renderSweep,
+  renderUses,
+  unusedChecks,
 } from "../test/sim/sweep.ts";
 import type { Sweep } from "../test/sim/sweep.ts";
 
@@ -27,6 +30,8 @@ const DEFAULT_SEEDS = 100;
  * about the same time.
  */
 const SEEDS_PER_PROCESS = 50;
+/** With one of these flags, some checks may find no case. */
+const RESTRICTIONS = ["storm", "nodes", "faults", "jobs", "actions"] as const;
 
 const { values } = parseArgs({
   options: {
@@ -58,6 +63,7 @@ if (MODES.length > 1) {
 const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(
   ({ name }) => name,
 );
+const KIND = MODES[0] ?? "general";
 const MODE_FLAG = MODES.map((name) => `--${name} `).join("");
 
 function integerOption(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
@@ -139,9 +145,7 @@ async function sweepInProcesses(first: number, count: number, workers: number): 
 }
 
 async function sweepInChildProcess(first: number, count: number): Promise<Sweep> {
-  const passed = (["storm", "nodes", "faults", "jobs", "actions"] as const).flatMap((name) =>
-    values[name] === undefined ? [] : [`--${name}`, values[name]],
-  );
+  const passed = RESTRICTIONS.flatMap((name) => (values[name] === undefined ? [] : [`--${name}`, values[name]]));
   const flags = (["stop", ...MODES] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));
   const argv = ["--seeds", `${count}`, "--seed", `${first}`, "--json", ...passed, ...flags];
   const child = Bun.spawn([process.execPath, import.meta.filename, ...argv], { stdout: "pipe", stderr: "inherit" });
@@ -166,6 +170,7 @@ async function main(): Promise<number> {
     for (const found of sweep.violations) console.log(`${renderViolation(found, MODE_FLAG)}\n`);
     const commands = [...sweep.matrix].map(([command, hits]) => `${command} ${hits}`).sort();
     console.log(values.volumes ? `accepted commands and events: ${commands.join(", ")}` : renderMatrix(sweep.matrix));
+    console.log(`\n${renderUses(sweep, KIND)}`);
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);
     console.log(
       `\n${sweep.seeds} seeds from ${first}, ${Math.round(sweep.simulatedMs / 1_000)} simulated seconds in ${seconds.toFixed(1)} s: ` +
@@ -180,7 +185,10 @@ async function main(): Promise<number> {
     for (const { seed, invariant, sentence } of sweep.violations)
       console.log(`  ${seed}: ${invariant}: ${sentence.split("\n")[0]}`);
   }
-  return sweep.violations.length === 0 ? 0 : 1;
+  const unused = RESTRICTIONS.some((name) => values[name] !== undefined) ? [] : unusedChecks(sweep, KIND);
+  for (const name of unused)
+    console.error(`sim: the check "${name}" never applied. Correct it, or add its case to the workload`);
+  return sweep.violations.length === 0 && unused.length === 0 ? 0 : 1;
 }
 
 process.exitCode = await main();

@@ -82,6 +82,8 @@ export type RunResult = {
   readonly events: number;
   readonly faults: readonly string[];
   readonly matrix: CoverageMatrix;
+  /** How often each check and each exemption applied. */
+  readonly uses: ReadonlyMap<string, number>;
   /** Statistics for services that must never run twice. */
   readonly leased: AtMostOneStats;
   readonly lines: readonly string[];
@@ -168,10 +170,10 @@ class Run {
     scheduler.after(chance.exponential(CHECK_INTERVAL_MS), undefined, () => {
       for (const check of checks) check.poll();
       // A step that is due in this millisecond runs in the next, so check again before reporting.
-      const before = missedPlanSteps(this.cluster);
+      const before = missedPlanSteps(this.cluster, this.#findings);
       if (before.length > 0)
         scheduler.after(WAKE_MS, undefined, () => {
-          for (const { invariant, sentence } of missedPlanSteps(this.cluster))
+          for (const { invariant, sentence } of missedPlanSteps(this.cluster, this.#findings))
             if (before.some((one) => one.sentence === sentence)) this.#findings.report(invariant, sentence);
         });
       this.#scheduleChecks(chance, checks);
@@ -228,6 +230,7 @@ class Run {
    */
   #checkDueJobsStart(): void {
     if (this.cluster.state.job.size === 0 || !this.cluster.run(JOBS_MS, this.#hasViolation)) return;
+    this.#findings.count("S16 due runs start");
     const before = overdueJobs(this.cluster);
     if (before.size === 0 || !this.cluster.run(OVERDUE_MS, this.#hasViolation)) return;
     for (const [key, sentence] of overdueJobs(this.cluster))
@@ -256,7 +259,7 @@ class Run {
   }
 
   #unmetConditions(): ReturnType<typeof unmetConditions> {
-    return unmetConditions(this.cluster, this.#engines.givenUp);
+    return unmetConditions(this.cluster, this.#engines.givenUp, this.#findings);
   }
 
   #deadlineMs(): number {
@@ -268,6 +271,7 @@ class Run {
     return {
       seed: this.#seed,
       violation: this.#findings.first,
+      uses: this.#findings.uses,
       hash: simulation.journal.hash,
       nodes: nodes.length,
       simulatedMs: simulation.nowMs,

@@ -1,6 +1,7 @@
 // Runs many seeds and adds up their results. An exception in the simulated code counts as a violation, and the other
 // seeds still run.
 
+import { CHECKS, EXEMPTIONS, type SimulationKind } from "./checks/check-names.ts";
 import { FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { PAIR_FAULTS } from "./workload/pair-faults.ts";
 import { SITE_FAULTS } from "./sites/site-workload.ts";
@@ -9,6 +10,8 @@ import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from ".
 
 /** Lines of the journal that are shown with a violation. */
 const SHOWN_LINES = 30;
+/** A smaller sweep may miss a rare case by chance. */
+const SEEDS_FOR_ALL_CHECKS = 300;
 
 export type SeedViolation = {
   readonly seed: number;
@@ -28,6 +31,8 @@ export type Sweep = {
   leased: AtMostOneStats;
   readonly violations: SeedViolation[];
   readonly matrix: CoverageMatrix;
+  /** How often each check and each exemption applied. */
+  readonly uses: Map<string, number>;
 };
 
 export function emptySweep(): Sweep {
@@ -38,6 +43,7 @@ export function emptySweep(): Sweep {
     leased: { handovers: 0, fences: 0, frozen: 0 },
     violations: [],
     matrix: new Map(),
+    uses: new Map(),
   };
 }
 
@@ -64,7 +70,8 @@ export function addSeed(sweep: Sweep, options: RunOptions): RunResult | undefine
   sweep.simulatedMs += result.simulatedMs;
   sweep.events += result.events;
   sweep.leased = sum(sweep.leased, result.leased);
-  addMatrix(sweep.matrix, result.matrix);
+  addCounts(sweep.matrix, result.matrix);
+  addCounts(sweep.uses, result.uses);
   if (violation !== undefined)
     sweep.violations.push({ seed, ...violation, nodes, faults, lines: lines.slice(-SHOWN_LINES) });
   return result;
@@ -77,25 +84,45 @@ export function addSweep(sweep: Sweep, other: Sweep): void {
   sweep.events += other.events;
   sweep.leased = sum(sweep.leased, other.leased);
   sweep.violations.push(...other.violations);
-  addMatrix(sweep.matrix, other.matrix);
+  addCounts(sweep.matrix, other.matrix);
+  addCounts(sweep.uses, other.uses);
 }
 
 function sum(a: AtMostOneStats, b: AtMostOneStats): AtMostOneStats {
   return { handovers: a.handovers + b.handovers, fences: a.fences + b.fences, frozen: a.frozen + b.frozen };
 }
 
-function addMatrix(matrix: CoverageMatrix, other: ReadonlyMap<string, number>): void {
-  for (const [cell, hits] of other) matrix.set(cell, (matrix.get(cell) ?? 0) + hits);
+function addCounts(counts: Map<string, number>, other: ReadonlyMap<string, number>): void {
+  for (const [name, hits] of other) counts.set(name, (counts.get(name) ?? 0) + hits);
 }
 
 /** Serialises a sweep as one line of JSON for `readSweep`. */
 export function renderSweep(sweep: Sweep): string {
-  return JSON.stringify({ ...sweep, matrix: Object.fromEntries(sweep.matrix), emptyCells: emptyCells(sweep.matrix) });
+  return JSON.stringify({
+    ...sweep,
+    matrix: Object.fromEntries(sweep.matrix),
+    uses: Object.fromEntries(sweep.uses),
+    emptyCells: emptyCells(sweep.matrix),
+  });
 }
 
 export function readSweep(line: string): Sweep {
-  const { matrix, ...rest } = JSON.parse(line) as Omit<Sweep, "matrix"> & { matrix: Record<string, number> };
-  return { ...rest, matrix: new Map(Object.entries(matrix)) };
+  type Counts = Record<"matrix" | "uses", Record<string, number>>;
+  const { matrix, uses, ...rest } = JSON.parse(line) as Omit<Sweep, keyof Counts> & Counts;
+  return { ...rest, matrix: new Map(Object.entries(matrix)), uses: new Map(Object.entries(uses)) };
+}
+
+/** Returns the checks that never applied, although the sweep was large enough. */
+export function unusedChecks({ seeds, uses }: Sweep, kind: SimulationKind): readonly string[] {
+  const names: readonly string[] = seeds < SEEDS_FOR_ALL_CHECKS ? [] : CHECKS[kind];
+  return names.filter((name) => !uses.has(name));
+}
+
+/** Renders how often each check and each exemption applied. */
+export function renderUses({ uses }: Sweep, kind: SimulationKind): string {
+  const checks = new Set([...(kind === "volumes" ? [] : CHECKS.general), ...CHECKS[kind]]);
+  const row = (name: string): string => `${String(uses.get(name) ?? 0).padStart(12)} ${name}`;
+  return ["checks:", ...[...checks].map(row), "exemptions:", ...EXEMPTIONS.map(row)].join("\n");
 }
 
 /** Returns the combinations of fault and phase that never occurred. */

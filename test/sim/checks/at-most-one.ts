@@ -49,14 +49,18 @@ export class AtMostOneChecks extends BaseObserver {
     if (work?.leaseMs === undefined || work.slot === 0) return;
     const slot = slotOf(container);
     const before = this.#lastOn.get(slot);
-    if (before !== undefined && before !== host) this.handovers += 1;
+    if (before !== undefined && before !== host) {
+      this.handovers += 1;
+      this.#findings.count("S3 start on another host");
+    }
     this.#lastOn.set(slot, host);
-    if (this.#engines.givenUp.has(host)) return;
+    if (this.#findings.exempts("S3 host given up", this.#engines.givenUp.has(host))) return;
     for (const other of this.#cluster.nodes) {
       if (other === host || this.#engines.givenUp.has(other)) continue;
       const twin = other.engine.running.find((one) => one.request?.task.leaseMs !== undefined && slotOf(one) === slot);
       if (twin === undefined) continue;
-      if (this.#wasSuspended(host) || this.#wasSuspended(other)) this.frozen += 1;
+      if (this.#findings.exempts("S3 machine stood still", this.#wasSuspended(host) || this.#wasSuspended(other)))
+        this.frozen += 1;
       else
         this.#findings.report(
           "S3",
@@ -74,7 +78,7 @@ export class AtMostOneChecks extends BaseObserver {
       const key = `${serviceId}/${slot}`;
       const previous = this.#lastTokens.get(key) ?? 0n;
       this.#findings.check(
-        "S3",
+        "S3 fencing token",
         BigInt(fencingToken) > previous,
         () => `the token ${fencingToken} follows ${previous}`,
       );
@@ -110,7 +114,7 @@ export class AtMostOneChecks extends BaseObserver {
       );
       const name = state.service.get(task.serviceId)?.name ?? task.serviceId;
       this.#findings.check(
-        "S3",
+        "S3 given up before replaced",
         before === undefined || task.slot === 0,
         () => `${name}.${task.slot} is placed, and that the one before it is given up is not durable`,
       );
@@ -137,8 +141,8 @@ export class AtMostOneChecks extends BaseObserver {
       Math.max(host.disturbedMs, host.frozenMs, host.engine.troubledMs, container.startedMs ?? 0) + RECOVERY_MS <
         sinceMs;
     this.#findings.check(
-      "S3",
-      !isFree || this.#stopping.has(container),
+      "S3 agent before watchdog",
+      this.#findings.exempts("S3 agent disturbed", !isFree) || this.#stopping.has(container),
       () => `the lease of ${container.name} on ${host.name} was over, and its agent did not stop it`,
     );
   }
@@ -167,7 +171,7 @@ export class OldWriterCheck extends BaseObserver {
   }
 
   override containerStarted(host: Host, { name, request }: SimContainer): void {
-    if (this.#wasRestored || this.#givenUp.has(host.id)) return;
+    if (this.#findings.exempts("S3 coordinator restored", this.#wasRestored) || this.#givenUp.has(host.id)) return;
     const volumes = new Set(request?.task.volumes.map((volume) => volume.name));
     const isOldWriter = ({ request: old }: SimContainer): boolean =>
       old?.task.leaseMs !== undefined && old.task.volumes.some((volume) => volumes.has(volume.name));
@@ -178,11 +182,11 @@ export class OldWriterCheck extends BaseObserver {
     if (task?.desired !== "running" || !services.has(task.serviceId)) return;
     for (const other of this.#cluster.nodes) {
       const writer = other === host || this.#givenUp.has(other.id) ? undefined : other.engine.running.find(isOldWriter);
-      if (writer !== undefined)
-        this.#findings.report(
-          "S3",
-          `${name} starts on ${host.name}, and ${writer.name} uses old data on ${other.name}`,
-        );
+      this.#findings.check(
+        "S3 old writer",
+        writer === undefined,
+        () => `${name} starts on ${host.name}, and ${writer?.name} uses old data on ${other.name}`,
+      );
     }
   }
 }

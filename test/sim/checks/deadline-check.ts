@@ -2,12 +2,13 @@
 
 import { GOOD_STORE } from "../fakes/sim-store.ts";
 import type { Cluster } from "../world/cluster.ts";
+import type { CheckName } from "./check-names.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 type RunningCoordinator = NonNullable<Cluster["running"]>;
 
 export type DeadlineRule = {
-  readonly invariant: string;
+  readonly check: CheckName;
   readonly withinMs: number;
   /** Returns a message for each current problem. The key stays the same while a problem lasts. */
   readonly find: (running: RunningCoordinator) => ReadonlyMap<string, string>;
@@ -34,7 +35,7 @@ export class DeadlineCheck {
     for (const [key, sentence] of found) {
       const sinceMs = this.#sinceMs.get(key) ?? nowMs;
       this.#sinceMs.set(key, sinceMs);
-      if (nowMs - sinceMs > this.#rule.withinMs) this.#findings.report(this.#rule.invariant, sentence);
+      if (nowMs - sinceMs > this.#rule.withinMs) this.#findings.report(this.#rule.check, sentence);
     }
   }
 
@@ -45,7 +46,9 @@ export class DeadlineCheck {
       this.#cluster.members.some(
         ({ file }) => file.health.fault !== undefined || file.health.syncMs > GOOD_STORE.syncMs || file.hasSlowCommit,
       ) || this.#cluster.pair?.delaysCommits === true;
-    if (running === undefined || isSlow || machine.resumedMs > simulation.nowMs) return new Map();
+    const isDelayed = isSlow || machine.resumedMs > simulation.nowMs;
+    if (running === undefined || this.#findings.exempts("deadlines of a slow coordinator", isDelayed)) return new Map();
+    this.#findings.count(this.#rule.check);
     const found = [...this.#rule.find(running)];
     return new Map(found.map(([key, sentence]) => [`${running.nonce}/${machine.resumedMs}/${key}`, sentence]));
   }

@@ -49,7 +49,7 @@ export class EngineChecks extends BaseObserver {
   override engineCalled(host: Host, what: string, container: SimContainer): void {
     const isOurs = container.labels["davit.task"] !== undefined;
     this.#findings.check(
-      "S7",
+      "S7 foreign containers",
       isOurs,
       () => `${host.name} was asked to ${what} ${container.name}, which is somebody else's`,
     );
@@ -58,7 +58,7 @@ export class EngineChecks extends BaseObserver {
     const work = host.core?.assignments.tasks.get(asId(container.labels["davit.task"] ?? ""));
     const isWanted = work?.desired === "running" && (work.onlyPrepare !== true || work.after !== undefined);
     this.#findings.check(
-      "S6",
+      "S6 only wanted tasks start",
       isWanted,
       () =>
         `${host.name} starts ${container.name}, of a task that is ${work?.onlyPrepare === true ? "only to be prepared" : (work?.desired ?? "not its own")}`,
@@ -66,7 +66,7 @@ export class EngineChecks extends BaseObserver {
     if (work?.onlyPrepare !== true) return;
     const before = host.engine.running.find(({ labels }) => work.after?.some((id) => id === labels["davit.task"]));
     this.#findings.check(
-      "S12",
+      "S12 predecessor on the host",
       before === undefined,
       () => `${host.name} starts ${container.name}, and ${before?.name} before it still runs`,
     );
@@ -77,10 +77,14 @@ export class EngineChecks extends BaseObserver {
     // A slow engine may run a start request from a crashed agent after the container has already run and exited.
     const isAskedAfterEnd =
       (this.#askedMs.get(container) ?? 0) >= (this.#endedMs.get(container) ?? Number.POSITIVE_INFINITY);
-    this.#findings.check("S6", !isAskedAfterEnd, () => `${container.name} on ${host.name} had ended and runs again`);
+    this.#findings.check(
+      "S6 ended attempt",
+      !isAskedAfterEnd,
+      () => `${container.name} on ${host.name} had ended and runs again`,
+    );
     const work = container.request?.task;
     const isLateCall = this.#endedMs.has(container) && !isAskedAfterEnd;
-    if (!isLateCall) this.#checkNotFinished(host, container);
+    if (!this.#findings.exempts("S6 late call", isLateCall)) this.#checkNotFinished(host, container);
     if (work === undefined || this.givenUp.has(host)) return;
     this.#checkCapacity(host);
     this.#checkDevices(host, container);
@@ -89,13 +93,13 @@ export class EngineChecks extends BaseObserver {
 
   /** No container may start for a task whose last attempt is committed, or for a job's task that has completed. */
   #checkNotFinished(host: Host, container: SimContainer): void {
-    if (host.hasLostFiles) return;
+    if (this.#findings.exempts("S6 files lost", host.hasLostFiles)) return;
     const state = this.#state();
     const status = state.taskStatus.get(container.labels["davit.task"] ?? "");
     const isDone = status?.state === "complete" && state.task.get(status.id)?.run !== undefined;
     const isLast = isDone || (status?.exhausted === true && status.state !== "shutdown");
     this.#findings.check(
-      "S6",
+      "S6 finished task",
       !isLast,
       () => `${container.name} starts on ${host.name}, and its task is ${status?.state} for good`,
     );
@@ -116,7 +120,7 @@ export class EngineChecks extends BaseObserver {
       cpus += Math.min(request?.task.resources.reservations.cpus ?? 0, this.#reservedBy(labels["davit.task"]));
     const has = host.plan.resources.cpus;
     this.#findings.check(
-      "S12",
+      "S12 CPUs on the host",
       cpus <= has + 1e-6,
       () => `${cpus} CPUs are reserved by what runs on ${host.name}, which has ${has}`,
     );
@@ -128,7 +132,7 @@ export class EngineChecks extends BaseObserver {
     if (own.length === 0) return;
     const other = host.engine.running.find((one) => one !== container && devicesOf(one).some((id) => own.includes(id)));
     this.#findings.check(
-      "S12",
+      "S12 devices on the host",
       other === undefined || container.labels["davit.task"] === other.labels["davit.task"],
       () => `${container.name} and ${other?.name} both have one of ${own.join()} on ${host.name}`,
     );
@@ -142,14 +146,14 @@ export class EngineChecks extends BaseObserver {
       const hosts = this.#writtenOn.get(mount.volume) ?? new Set<Host>();
       const others = [...hosts].filter((other) => other !== host).map((other) => other.name);
       this.#findings.check(
-        "S12",
+        "S12 volume on one host",
         others.length === 0,
         () => `${mount.volume} is written on ${host.name}, and its data is on ${others.join()}`,
       );
       this.#writtenOn.set(mount.volume, hosts.add(host));
       const twin = host.engine.running.find((other) => other !== container && isSameSlot(other, container));
       this.#findings.check(
-        "S12",
+        "S12 one writer on the host",
         twin === undefined,
         () => `${container.name} and ${twin?.name} write to ${mount.volume} at once`,
       );

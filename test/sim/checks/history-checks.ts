@@ -39,7 +39,7 @@ export class HistoryChecks extends BaseObserver {
     const before = chain.at(-2);
     if (newest === undefined) return;
     this.#findings.check(
-      "S1",
+      "S1 epochs grow",
       newest.epoch > (before?.epoch ?? 0),
       () => `epoch ${newest.epoch} follows ${before?.epoch}`,
     );
@@ -50,7 +50,7 @@ export class HistoryChecks extends BaseObserver {
     const acknowledged = this.#acknowledged.get(machine) ?? 0;
     const found = machine.file.revision;
     this.#findings.check(
-      "S5",
+      "S5 acknowledged before a start",
       found >= acknowledged,
       () => `revision ${acknowledged} was acknowledged, and ${found} is there`,
     );
@@ -61,12 +61,12 @@ export class HistoryChecks extends BaseObserver {
   override commitPersisted({ machine }: RunningCoordinator, commit: Commit, revision: number): void {
     const newest = machine.file.chain.at(-1)?.epoch;
     this.#findings.check(
-      "S1",
+      "S1 epoch of a commit",
       commit.epoch === newest,
       () => `a commit of epoch ${commit.epoch} in a store of epoch ${newest}`,
     );
     const before = this.#revisions.get(machine) ?? 0;
-    this.#findings.check("S1", revision > before, () => `revision ${revision} follows ${before}`);
+    this.#findings.check("S1 revisions grow", revision > before, () => `revision ${revision} follows ${before}`);
     this.#revisions.set(machine, revision);
     const changes = this.#changes.get(machine) ?? new Map<number, readonly Change[]>();
     this.#changes.set(machine, changes.set(revision, commit.changes));
@@ -83,7 +83,7 @@ export class HistoryChecks extends BaseObserver {
     const kept = this.#changes.get(machine)?.get(revision);
     const isThere = kept !== undefined && changes.every((change) => kept.includes(change));
     this.#findings.check(
-      "S5",
+      "S5 acknowledged change",
       isThere,
       () => `revision ${revision} was acknowledged, and its changes are not on the disk`,
     );
@@ -103,7 +103,7 @@ export class HistoryChecks extends BaseObserver {
     const chain = this.#chains.get(next.nonce) ?? [];
     const isKnown = chain.some((epoch) => epoch.epoch === last.epoch && epoch.nonce === last.nonce);
     this.#findings.check(
-      "S2",
+      "S2 epoch history",
       isKnown,
       () => `${host.name} obeyed epoch ${last.epoch}, and now one that does not know of it`,
     );
@@ -142,13 +142,17 @@ export class HistoryChecks extends BaseObserver {
     this.#checkNoOlder(`what ${name} acts on`, before, now);
     const kept = parseVersion(files.text(file) ?? "");
     const isKept = kept !== undefined && isNoOlder(kept, now);
-    this.#findings.check("S5", isKept, () => `${name} acts on ${formatVersion(now)}, which ${file} has not`);
+    this.#findings.check(
+      "S5 files of an agent",
+      isKept,
+      () => `${name} acts on ${formatVersion(now)}, which ${file} has not`,
+    );
   }
 
   #checkNoOlder(what: string, before: DocumentVersion | undefined, now: DocumentVersion | undefined): void {
     if (before === undefined || now === undefined) return;
     this.#findings.check(
-      "S2",
+      "S2 versions of an agent",
       isNoOlder(now, before),
       () => `${what} goes back from ${formatVersion(before)} to ${formatVersion(now)}`,
     );
@@ -161,7 +165,7 @@ export class HistoryChecks extends BaseObserver {
     const { nonce } = JSON.parse(obeyed) as Epoch;
     const durable = this.#durable.get(nonce) ?? -1;
     this.#findings.check(
-      "S5",
+      "S5 agents get saved data",
       generation <= durable,
       () => `${host.name} holds revision ${generation}; durable is ${durable}`,
     );

@@ -97,7 +97,7 @@ export class JobChecks extends BaseObserver {
     if (before === undefined) this.#checkNewRun(service, run);
     else
       this.#findings.check(
-        "S6",
+        "S6 finished run",
         before.state === "running" || before.state === run.state,
         () => `run ${run.number} of ${service.name} was ${before.state} and is ${run.state}`,
       );
@@ -109,13 +109,13 @@ export class JobChecks extends BaseObserver {
     const name = `run ${run.number} of ${service.name}`;
     const isByItself = run.cause === "scheduled" || run.cause === "after";
     this.#findings.check(
-      "S16",
+      "S16 suspended job",
       !isByItself || service.job?.suspended !== true,
       () => `${name} begins, and it is suspended`,
     );
     const kept = [...this.#runs.values()].filter((one) => one.serviceId === service.id);
     this.#findings.check(
-      "S16",
+      "S16 order of runs",
       kept.every((one) => one.number < run.number),
       () => `${name} comes after a later one`,
     );
@@ -132,7 +132,11 @@ export class JobChecks extends BaseObserver {
       const known = this.#historyOf(service.id);
       known.requested += 1;
       const asked = service.job?.requestedRunCount ?? 0;
-      this.#findings.check("S16", known.requested <= asked, () => `${name} was asked for ${asked} times in all`);
+      this.#findings.check(
+        "S16 requested run",
+        known.requested <= asked,
+        () => `${name} was asked for ${asked} times in all`,
+      );
     },
     after: (service, spec, _run, name) => this.#checkAfter(service, spec, name),
     scheduled: (service, spec, run, name) => this.#checkScheduledRun(service, spec, run, name),
@@ -145,7 +149,11 @@ export class JobChecks extends BaseObserver {
       if (before === undefined) continue;
       const { succeeded } = this.#historyOf(before.id);
       const used = known.used.get(before.id) ?? 0;
-      this.#findings.check("S16", succeeded > used, () => `${name} follows ${other}, which has not succeeded since`);
+      this.#findings.check(
+        "S16 run after another job",
+        succeeded > used,
+        () => `${name} follows ${other}, which has not succeeded since`,
+      );
       known.used.set(before.id, succeeded);
     }
   }
@@ -156,7 +164,7 @@ export class JobChecks extends BaseObserver {
     if (schedule === undefined || scheduledAtMs === undefined)
       return this.#findings.report("S16", `${name} is scheduled, and there is no schedule`);
     this.#findings.check(
-      "S16",
+      "S16 time of the schedule",
       nextRunTime(schedule, scheduledAtMs - 1) === scheduledAtMs,
       () => `${name} is for no tick of ${schedule.cron}`,
     );
@@ -166,7 +174,7 @@ export class JobChecks extends BaseObserver {
     const { answered } = known;
     if (answered !== undefined)
       this.#findings.check(
-        "S16",
+        "S16 one run for each time",
         scheduledAtMs > answered.lastMs,
         () => `${name} is for a tick that was answered before`,
       );
@@ -182,7 +190,7 @@ export class JobChecks extends BaseObserver {
       )
         passed += 1;
       this.#findings.check(
-        "S16",
+        "S16 count of missed times",
         passed === (run.missedRunCount ?? 0) || passed === MAX_COUNTED,
         () => `${name} stands for ${run.missedRunCount ?? 0} missed ticks, and ${passed} were missed`,
       );
@@ -200,14 +208,14 @@ export class JobChecks extends BaseObserver {
     if (before.nextScheduledAtMs === undefined) return;
     const answeredMs = this.#known.get(job.id)?.answered?.lastMs ?? 0;
     this.#findings.check(
-      "S16",
+      "S16 no time passed over",
       answeredMs >= before.nextScheduledAtMs,
       () => `${service.name} passes over the tick of ${before.nextScheduledAtMs}, which nothing answered`,
     );
     const nowMs = this.#cluster.machine.clock.nowMs();
     const wanted = nextRunTime(schedule, Math.max(answeredMs, before.nextScheduledAtMs));
     this.#findings.check(
-      "S16",
+      "S16 next time",
       job.nextScheduledAtMs === wanted || (wanted !== undefined && wanted <= nowMs),
       () => `${service.name} moves on to ${job.nextScheduledAtMs}, and ${wanted} is the tick after the last`,
     );
@@ -217,7 +225,7 @@ export class JobChecks extends BaseObserver {
     const isLate = run.scheduledAtMs !== undefined && run.createdAtMs - run.scheduledAtMs > spec.startingDeadlineMs;
     const isBusy = [...this.#runs.values()].some((one) => one.serviceId === service.id && one.state === "running");
     this.#findings.check(
-      "S16",
+      "S16 skipped run",
       isLate || (isBusy && spec.overlap === "forbid"),
       () => `${name} is skipped in time and without another in its way: ${run.message}`,
     );
@@ -230,7 +238,7 @@ export class JobChecks extends BaseObserver {
     const active = [...this.#runs.values()].filter((one) => one.serviceId === run.serviceId && one.state === "running");
     const isNewest = active.every((one) => one.number <= run.number);
     this.#findings.check(
-      "S16",
+      "S16 overlapping runs",
       !isNewest || active.length <= 1,
       () => `runs ${active.map((one) => one.number).join(" and ")} of ${service.name} are under way at once`,
     );
@@ -245,7 +253,7 @@ export class JobChecks extends BaseObserver {
     const wanted = mode?.kind === "replicated-job" ? mode.completions : undefined;
     if (wanted !== undefined)
       this.#findings.check(
-        "S16",
+        "S16 completions",
         done.size >= wanted,
         () => `run ${run.number} of ${service.name} has succeeded with ${done.size} of ${wanted} completions`,
       );

@@ -121,10 +121,16 @@ export class LeaseChecks extends BaseObserver {
     const isActingMember = this.#cluster.pair !== undefined && coordinating === this.#cluster.running;
     if (core.epochs.newest?.nonce !== coordinating.nonce && !isActingMember) return;
     // A paused virtual machine does not notice that its lease has expired.
-    if (host.clock.hasStoodStillWithin(host.plan.site === undefined ? LEASE_MS * 2 : Infinity)) return;
+    if (
+      this.#findings.exempts(
+        "S4 machine stood still",
+        host.clock.hasStoodStillWithin(host.plan.site === undefined ? LEASE_MS * 2 : Infinity),
+      )
+    )
+      return;
     const leftMs = core.lease.endsBootMs - host.clock.bootMs();
     this.#findings.check(
-      "S4",
+      "S4 lease of a lost node",
       leftMs <= CLOCK_ERROR_MS,
       () => `${host.name} is called lost and has ${leftMs} ms of its lease left`,
     );
@@ -190,7 +196,7 @@ export class LeaseChecks extends BaseObserver {
       nowMs - Math.max(this.#silentSinceMs(coordinating, id), perhapsRenewedMs?.get(id) ?? 0);
     const silent = counted.filter((id) => unresponsiveMs(id) > CLEARLY_SILENT_MS);
     this.#findings.check(
-      "S20",
+      "S20 silent majority",
       silent.length * 2 <= counted.length,
       () => `${silent.length} of ${counted.length} nodes are silent, and a task is made: ${task.desiredReason}`,
     );
@@ -201,7 +207,11 @@ export class LeaseChecks extends BaseObserver {
     const pins = before.volumes.flatMap((id) => coordinating.queue.state.volumePin.get(asId(id)) ?? []);
     const isThere = ({ nodeIds }: VolumePin): boolean =>
       nodeIds.length === 0 || nodeIds.some((id) => !isMarkedLost(coordinating, id));
-    this.#findings.check("S12", pins.every(isThere), () => `a task is made without its data: ${task.desiredReason}`);
+    this.#findings.check(
+      "S12 data on a lost node",
+      pins.every(isThere),
+      () => `a task is made without its data: ${task.desiredReason}`,
+    );
   }
 
   #checkLeaseExpiryStop(coordinating: RunningCoordinator, before: Task, task: Task): void {
@@ -218,7 +228,7 @@ export class LeaseChecks extends BaseObserver {
     const afterMs = version?.spec.replaceAfterMs ?? 0;
     const unresponsiveMs = this.#cluster.simulation.nowMs - this.#lastContactMs(coordinating, id);
     this.#findings.check(
-      "S20",
+      "S20 delay on a lost node",
       unresponsiveMs >= afterMs * 0.996 - 2,
       () =>
         `a task is replaced after ${Math.round(unresponsiveMs)} ms, and its service waits ${afterMs}: ${task.desiredReason}`,
@@ -233,7 +243,7 @@ export class LeaseChecks extends BaseObserver {
     if (unresponsiveMs < 0) return;
     const name = this.#hostOf.get(id)?.name ?? id;
     this.#findings.check(
-      "S20",
+      "S20 full lease",
       unresponsiveMs >= leaseMsOf(coordinating.queue.state.node.get(id) ?? {}) - CLOCK_ERROR_MS,
       () => `${name} is declared lost ${Math.round(unresponsiveMs)} ms after it had a full lease`,
     );

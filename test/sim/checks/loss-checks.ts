@@ -13,7 +13,7 @@ import { needlessWait } from "./wait-checks.ts";
 const REPLACED_WITHIN_MS = 10_000;
 
 export const LOST_NODE_RULE: DeadlineRule = {
-  invariant: "L1",
+  check: "L1 lost node",
   withinMs: REPLACED_WITHIN_MS,
   find: ({ queue, coordinator }) =>
     unreplacedSlots(
@@ -36,7 +36,7 @@ function mayLeave({ state, presence, shuttingDown }: World, { nodeId, ...task }:
  * The same rule for tasks that are down on a connected node whose engine is down. They first wait 10 s for the engine.
  */
 export const ENGINE_DOWN_RULE: DeadlineRule = {
-  invariant: "L1",
+  check: "L1 engine down",
   withinMs: REPLACED_WITHIN_MS + 10_000,
   find: ({ queue, coordinator }) =>
     unreplacedSlots(coordinator.worldOf(queue.state), "has no engine", ({ state }, task) =>

@@ -76,7 +76,11 @@ export class MoveChecks extends BaseObserver {
   #checkReplacementHealthy(state: MutableState, before: Task, task: Task): void {
     if (task.stopCause !== "rebalance" || !this.#isHealthy(state, before)) return;
     const isServed = this.#slot(state, task).some((other) => other.id !== task.id && this.#isHealthy(state, other));
-    this.#findings.check("S8", isServed, () => `${nameOf(state, task)} leaves for a rebalance, and no other one works`);
+    this.#findings.check(
+      "S8 rebalance",
+      isServed,
+      () => `${nameOf(state, task)} leaves for a rebalance, and no other one works`,
+    );
   }
 
   // --- S9
@@ -94,7 +98,8 @@ export class MoveChecks extends BaseObserver {
     if (parallelism === 0 || original === undefined || !this.#isHealthy(state, original)) return;
     // A host that shuts down waits only briefly, so all its tasks move at once, even during a drain.
     const world = this.#coordinating?.coordinator.worldOf(state);
-    if (world !== undefined && isOnShuttingDownNode(world, original)) return;
+    if (world !== undefined && this.#findings.exempts("S9 host shuts down", isOnShuttingDownNode(world, original)))
+      return;
     const isMoving = (one: Task): boolean => {
       const left = state.task.get(one.replaces ?? "");
       const status = state.taskStatus.get(one.id);
@@ -122,7 +127,7 @@ export class MoveChecks extends BaseObserver {
     };
     const moving = [...state.task.values()].filter((one) => one.serviceId === service.id && isMoving(one)).length;
     this.#findings.check(
-      "S9",
+      "S9 moves",
       moving + 1 <= parallelism,
       () => `${moving + 1} tasks of ${service.name} move at once, ${parallelism} may: ${nameOf(state, task)}`,
     );
@@ -144,7 +149,7 @@ export class MoveChecks extends BaseObserver {
     }
     for (const [kind, amount] of [...taken].filter(([name]) => name in asked))
       this.#findings.check(
-        "S12",
+        "S12 generic resources",
         amount <= amountOf(node.generic?.[kind]),
         () => `${amount} ${kind} are given on ${node.name}, which has ${amountOf(node.generic?.[kind])}`,
       );
@@ -165,7 +170,7 @@ export class MoveChecks extends BaseObserver {
         writableVolumes(state, one).some((name) => volumes.includes(name)),
     );
     this.#findings.check(
-      "S12",
+      "S12 one writer",
       other === undefined,
       () => `${nameOf(state, task)} is placed, and one before it may still write to ${volumes.join()}`,
     );
@@ -185,7 +190,7 @@ export class MoveChecks extends BaseObserver {
       if (other.mode.kind === "replicated" && other.mode.replicas === 0) continue;
       const isThere = [...state.task.values()].some((one) => one.serviceId === other.id && this.#isHealthy(state, one));
       this.#findings.check(
-        "S13",
+        "S13 dependencies",
         isThere,
         () => `${nameOf(state, task)} is placed before ${other.name}, on which it depends, is healthy`,
       );

@@ -69,7 +69,7 @@ export class NetworkChecks extends BaseObserver {
         continue;
       if (leaving.has(nodeId)) continue;
       // Such a task serves nobody, so its stop does not wait for the routes, as on a lost node.
-      if (isDownWithEngine(state, change.record)) continue;
+      if (this.#findings.exempts("S15 engine down", isDownWithEngine(state, change.record))) continue;
       if (endedAtMs !== coordinating.clock.nowMs() || !coordinator.isReady(nodeId)) continue;
       if (endedAtMs - deregistration.startedAtMs >= DEREGISTRATION_TIMEOUT_MS) continue;
       for (const host of this.#members()) {
@@ -77,8 +77,11 @@ export class NetworkChecks extends BaseObserver {
         if (!coordinator.isReady(host.id) || state.node.get(host.id)?.confirmedDeadAtMs !== undefined) continue;
         if (isInOtherSite(state, host.id, change.record)) continue;
         const rule = [...host.rules.table.values()].find(({ taskId }) => taskId === id);
-        if (rule?.standing === "in")
-          this.#findings.report("S15", `a task of ${rule.name} is stopped, and ${host.name} still routes to it`);
+        this.#findings.check(
+          "S15 rules on the hosts",
+          rule?.standing !== "in",
+          () => `a task of ${rule?.name} is stopped, and ${host.name} still routes to it`,
+        );
       }
     }
   }
@@ -108,8 +111,11 @@ export class NetworkChecks extends BaseObserver {
         const isSame = known !== undefined && known.lifetime === host.agentLife && known.ownersLife === owner.agentLife;
         const sinceMs = isSame ? known.sinceMs : nowMs;
         this.#staleRules.set(key, { sinceMs, lifetime: host.agentLife, ownersLife: owner.agentLife });
-        if (nowMs - sinceMs > withinMs)
-          this.#findings.report("S14", `${host.name} still routes to a task of ${name} that ended long ago`);
+        this.#findings.check(
+          "S14 route to a dead task",
+          nowMs - sinceMs <= withinMs,
+          () => `${host.name} still routes to a task of ${name} that ended long ago`,
+        );
       }
     for (const key of this.#staleRules.keys()) if (!left.has(key)) this.#staleRules.delete(key);
   }
@@ -157,10 +163,16 @@ export class NetworkChecks extends BaseObserver {
   #checkRuleTarget(host: Host, container: SimContainer): void {
     const address = container.request?.task.address;
     const rule = address === undefined ? undefined : host.rules.table.get(address);
-    if (rule === undefined || rule.serviceId === container.labels["davit.service.id"]) return;
+    if (rule === undefined) return;
+    this.#findings.count("S14 target of a route");
+    if (rule.serviceId === container.labels["davit.service.id"]) return;
     // If a live node is declared dead, its tasks count as stopped. They run until it reconnects and must get no
     // traffic.
-    if (rule.standing !== "in" && this.#isConsideredStopped(container)) return;
+    if (
+      rule.standing !== "in" &&
+      this.#findings.exempts("S14 task counts as stopped", this.#isConsideredStopped(container))
+    )
+      return;
     this.#findings.report("S14", `${host.name} has ${rule.name} at ${address}, where ${container.name} runs`);
   }
 }

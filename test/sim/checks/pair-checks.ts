@@ -37,12 +37,13 @@ export class PairChecks extends BaseObserver {
     this.#findings = findings;
     this.#cluster = cluster;
     this.#pair = pair;
-    pair.onForced = () => findings.waive(/^(?!P[245]|broken)/);
+    pair.onForced = () => findings.waive("runs with a forced takeover", /^(?!P[245]|broken)/);
     pair.onFrameSent = (host, frame) => this.#checkGrant(host, frame);
     pair.onUnknownClock = () => {
       const [first, second] = pair.machines.map(({ clock }) => clock.nowMs());
       // The difference between the wall clocks then counts as time that has passed.
-      if (first !== second) findings.waive(/^(S10|S11|S15|S20 delay without an engine|L2 progress deadline)/);
+      if (first !== second)
+        findings.waive("runs with an unknown clock", /^(S10|S11|S15|S20 delay without an engine|L2 progress deadline)/);
     };
     cluster.simulation.observers.push(this);
   }
@@ -55,6 +56,7 @@ export class PairChecks extends BaseObserver {
     const { machine, chain } = started;
     const [{ lastCounted, machines }, previous] = [this.#pair, this.#lastStarted];
     if (!machines.includes(machine)) return;
+    this.#findings.count("P1 start of a coordinator");
     this.#lastStarted = started;
     if (lastCounted !== undefined && !contains(machine.file, lastCounted))
       this.#findings.report("P1", `${machine.address} starts without revision ${lastCounted.revision}, which counted`);
@@ -64,10 +66,10 @@ export class PairChecks extends BaseObserver {
 
   override commitCounted({ machine }: RunningCoordinator, _commit: unknown, revision: number): void {
     const { lastCounted, machines } = this.#pair;
-    if (!machines.includes(machine) || !this.#isReplaced(machine) || lastCounted === undefined) return;
+    if (!machines.includes(machine) || lastCounted === undefined) return;
     this.#findings.check(
-      "P1",
-      contains(this.#pair.otherThan(machine).file, lastCounted),
+      "P1 counted commit",
+      !this.#isReplaced(machine) || contains(this.#pair.otherThan(machine).file, lastCounted),
       () => `revision ${revision} counts on ${machine.address}, and the member that has replaced it lacks it`,
     );
   }
@@ -75,6 +77,7 @@ export class PairChecks extends BaseObserver {
   override coordinatorReceived({ machine, nonce }: RunningCoordinator, id: NodeId, frame: AgentFrame): void {
     if (frame.type !== "heartbeat" && frame.type !== "challenge") return;
     if (!this.#pair.machines.includes(machine) || !this.#isReplaced(machine)) return;
+    this.#findings.count("P3 request to a replaced primary");
     this.#lateRequests.add(frame.type === "heartbeat" ? `${nonce} ${id} ${frame.seq}` : frame.nonce);
   }
 
@@ -97,12 +100,13 @@ export class PairChecks extends BaseObserver {
       first.primary !== second.primary
     )
       if (forcedCount < 2) this.#findings.report("P2", `term ${first.term} has two primaries`);
-    if (forcedCount === 0 && machines.every(isActing)) this.#findings.report("P2", "two coordinators act");
+    this.#findings.check("P2 one acts", forcedCount > 0 || !machines.every(isActing), () => "two coordinators act");
   }
 
   /** Call this when the faults are over. Waits until the pair is whole, and runs the commands that its status names. */
   awaitRepair(): void {
     const { simulation } = this.#cluster;
+    this.#findings.count("P4 repair");
     const startedMs = simulation.nowMs;
     for (let adviceMs = startedMs + ADVICE_MS; this.#findings.first === undefined; this.#cluster.run(500)) {
       const problem = this.#repairProblem();
@@ -140,12 +144,16 @@ export class PairChecks extends BaseObserver {
         );
       cluster.run(250);
     }
-    this.#findings.check("P5", isAnswered, () => `no change is saved within 8 s after the loss of ${host.name}`);
+    this.#findings.check(
+      "P5 changes are saved",
+      isAnswered,
+      () => `no change is saved within 8 s after the loss of ${host.name}`,
+    );
     cluster.run(lostMs + NODE_LOST_MS - cluster.simulation.nowMs);
     const world = cluster.running?.coordinator.worldOf(cluster.state);
     // Nodes that are confirmed dead do not count, so the lost one can be the majority.
     const isHandled = world?.presence.get(host.id) === "lost" || world?.failoverSuspended === true;
-    this.#findings.check("P5", isHandled, () => `${host.name} does not count as lost after 13 s`);
+    this.#findings.check("P5 node is lost", isHandled, () => `${host.name} does not count as lost after 13 s`);
   }
 
   #isReplaced(machine: CoordinatorMachine): boolean {

@@ -42,7 +42,7 @@ export class ParallelismChecks {
       .slotsOf(state, service)
       .filter(({ live }) => awaitsStartOrder(live) && !live.some((one) => hasFailed(state, one))).length;
     this.#findings.check(
-      "S9",
+      "S9 prepared tasks",
       prepared + 1 <= parallelism,
       () => `${prepared + 1} tasks of ${service.name} are prepared at once, ${parallelism} may be`,
     );
@@ -65,12 +65,13 @@ export class ParallelismChecks {
       .slotsOf(state, service)
       .flatMap(({ live }) => (live.some(isFailedNewTask) ? live.filter(isHealthy) : live));
     if (areAllOldTasksBroken(state, service, isHealthy, tasks)) this.#brokenServices.add(service.id);
-    return this.#brokenServices.has(service.id);
+    return this.#findings.exempts("S9 old tasks never worked", this.#brokenServices.has(service.id));
   }
 
   #checkParallelism(state: MutableState, service: Service, task: Task): void {
     const policy = this.#queries.policyOf(state, service);
     if (policy === undefined || policy.parallelism === 0 || this.#mayReplaceAll(state, service)) return;
+    if (state.rollout.get(service.id)?.fromVersion === service.version) this.#findings.count("S9 restart");
     const startedAtMs = state.rollout.get(service.id)?.startedAtMs ?? 0;
     // A restart keeps the version.
     const isNew = (other: Task): boolean =>
@@ -90,7 +91,7 @@ export class ParallelismChecks {
           live.some(isUnderWay) && !awaitsStartOrder(live) && !live.some((other) => isNew(other) && isDecided(other)),
       ).length;
     this.#findings.check(
-      "S9",
+      "S9 changing slots",
       changing + 1 <= policy.parallelism,
       () =>
         `${changing + 1} slots of ${service.name} change at once, ${policy.parallelism} may: ${nameOf(state, task)}`,

@@ -149,7 +149,12 @@ export class PlanChecks extends BaseObserver {
     if (before.nodeId === undefined || hasEnded || isTaskGone(this.#coordinating, state, before)) return;
     // A task that never started was never in the routes, and the last serving task stays in them.
     const wasNeverStarted = before.isPrepareOnly === true && before.startsAfter === undefined;
-    if (wasNeverStarted || (task.isLastServing === true && this.#isOnlyServingTask(state, task))) return;
+    if (
+      wasNeverStarted ||
+      (task.isLastServing === true &&
+        this.#findings.exempts("S15 last serving task", this.#isOnlyServingTask(state, task)))
+    )
+      return;
     if (before.deregistration === undefined)
       return this.#findings.report(
         "S15",
@@ -158,7 +163,7 @@ export class PlanChecks extends BaseObserver {
     const isKnown = isOutOfAllRoutes(this.#coordinating, state, before);
     const waitedMs = this.#nowMs - (this.#withdrawnMs.get(task.id) ?? 0);
     this.#findings.check(
-      "S15",
+      "S15 wait for the routes",
       isKnown || waitedMs >= DEREGISTRATION_TIMEOUT_MS - ROUNDING_MS,
       () => `${nameOf(state, task)} is stopped ${waitedMs} ms after its withdrawal, and not every node knows of it`,
     );
@@ -183,19 +188,19 @@ export class PlanChecks extends BaseObserver {
     const name = nameOf(state, task);
     const isOpen = node?.availability === "active" && node.confirmedDeadAtMs === undefined;
     this.#findings.check(
-      "S13",
+      "S13 active node",
       isOpen,
       () => `${name} is placed on ${node?.name ?? id}, which is ${node?.availability ?? "gone"}`,
     );
     this.#findings.check(
-      "S13",
+      "S13 working engine",
       !isEngineDown(state, id),
       () => `${name} is placed on ${node?.name}, whose engine is down`,
     );
     const spec = specOf(state, task);
     if (node === undefined || spec === undefined) return;
     this.#findings.check(
-      "S13",
+      "S13 constraints",
       meetsConstraints(node, spec.template),
       () => `${name} is placed on ${node.name} against its constraints`,
     );
@@ -208,11 +213,14 @@ export class PlanChecks extends BaseObserver {
     const status = state.nodeStatus.get(id);
     if (node === undefined || status === undefined) return;
     const tasks = [...state.task.values()].filter(
-      (task) => task.nodeId === id && !hasEndedForGood(state, task) && !hasHandedOver(state, task, this.#hosts),
+      (task) =>
+        task.nodeId === id &&
+        !hasEndedForGood(state, task) &&
+        !this.#findings.exempts("S12 resources handed over", hasHandedOver(state, task, this.#hosts)),
     );
     const cpus = tasks.reduce((sum, task) => sum + reservedCpus(state, task), 0);
     this.#findings.check(
-      "S12",
+      "S12 CPUs",
       cpus <= status.resources.cpus + 1e-6,
       () => `${cpus} CPUs are reserved on ${node.name}`,
     );
@@ -220,7 +228,7 @@ export class PlanChecks extends BaseObserver {
       .filter((task) => predecessorOnSameNode(state, task) === undefined)
       .flatMap((task) => task.hostPorts.map((port) => `${port.published}/${port.protocol}`));
     this.#findings.check(
-      "S12",
+      "S12 ports",
       new Set(ports).size === ports.length,
       () => `a host port of ${node.name} is given twice: ${ports.join()}`,
     );
@@ -228,7 +236,7 @@ export class PlanChecks extends BaseObserver {
       task.nodeId === id && (task.desired === "running" || !hasEndedForGood(state, task)) ? task.address : [],
     );
     this.#findings.check(
-      "S12",
+      "S12 addresses",
       new Set(addresses).size === addresses.length,
       () => `an address of ${node.name} is given twice`,
     );
@@ -310,7 +318,7 @@ export class PlanChecks extends BaseObserver {
       (live.length > 0 ? live : last).some((one) => failed.includes(one.id));
     const borne = slots.filter((slot) => !isServed(slot) && isTolerated(slot)).length;
     this.#findings.check(
-      "S8",
+      "S8 update",
       left >= had || left + borne >= slots.length - policy.parallelism,
       () => `${nameOf(state, task)} is stopped for an update, and ${left} of ${slots.length} slots stay healthy`,
     );
@@ -321,7 +329,11 @@ export class PlanChecks extends BaseObserver {
     const before = state.task.get(task.replaces ?? "");
     const hasStopped =
       before?.nodeId === undefined || hasEndedForGood(state, before) || isTaskGone(this.#coordinating, state, before);
-    this.#findings.check("S12", hasStopped, () => `${nameOf(state, task)} starts beside the task that it replaces`);
+    this.#findings.check(
+      "S12 predecessor",
+      hasStopped,
+      () => `${nameOf(state, task)} starts beside the task that it replaces`,
+    );
   }
 
   // --- S11
@@ -329,12 +341,12 @@ export class PlanChecks extends BaseObserver {
   #checkVersionNotFailed(state: MutableState, task: Task): void {
     const key = `${task.serviceId}/${task.specVersion}/${task.forceUpdateCount}`;
     this.#findings.check(
-      "S11",
+      "S11 failed version",
       !this.#failed.has(key),
       () => `${nameOf(state, task)} is made of version ${task.specVersion}, which failed`,
     );
     this.#findings.check(
-      "S11",
+      "S11 rejected version",
       state.task.has(task.id) || !this.#rollbacks.hasRejected(task.serviceId, task.specVersion),
       () => `${nameOf(state, task)} is made of version ${task.specVersion}, which the user rejected`,
     );
@@ -347,9 +359,9 @@ export class PlanChecks extends BaseObserver {
       for (const key of this.#failed) if (key.startsWith(`${service.id}/`)) this.#failed.delete(key);
       return;
     }
-    this.#findings.check("S11", !before.isRollback, () => `a rollback of ${service.name} is rolled back`);
+    this.#findings.check("S11 one rollback", !before.isRollback, () => `a rollback of ${service.name} is rolled back`);
     this.#findings.check(
-      "S11",
+      "S11 rejected target",
       !this.#rollbacks.hasRejected(service.id, service.version),
       () => `${service.name} goes back to version ${service.version}, which the user rejected`,
     );
@@ -359,8 +371,8 @@ export class PlanChecks extends BaseObserver {
     );
     const newest = Math.max(0, ...stable.map((version) => version.version));
     this.#findings.check(
-      "S11",
-      newest === 0 || service.version === newest,
+      "S11 stable target",
+      this.#findings.exempts("S11 no stable version", newest === 0) || service.version === newest,
       () => `${service.name} goes back to version ${service.version}; the last stable one is ${newest}`,
     );
     this.#failed.add(`${service.id}/${before.version}/${before.forceUpdateCount}`);
@@ -390,7 +402,7 @@ export class PlanChecks extends BaseObserver {
     if (policy === undefined || policy.failureAction === "continue" || rollout.fromVersion === undefined) return;
     const counting = rollout.failedTaskIds.length - (rollout.ignoredFailures ?? 0);
     this.#findings.check(
-      "S11",
+      "S11 failure ratio",
       counting <= policy.maxFailureRatio * service.mode.replicas,
       () =>
         `the rollout of ${service.name} goes on with ${counting} failed tasks, and ${policy.maxFailureRatio} of them may fail`,

@@ -22,7 +22,7 @@ import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 import { staleRuleMessages } from "./network-checks.ts";
 import { isFinished } from "./slot-facts.ts";
-import type { Violation } from "./violation.ts";
+import type { Violation, ViolationRecorder } from "./violation.ts";
 import { meetsConstraints, needlessWait } from "./wait-checks.ts";
 
 /** The current version, the previous one, the last stable one, and the two of the service's rollout. */
@@ -31,9 +31,16 @@ const NEEDED_VERSIONS = 5;
 type UnmetCondition = Omit<Violation, "atMs">;
 
 /** Returns all conditions that are not met yet. The list is empty in steady state. */
-export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): readonly UnmetCondition[] {
+export function unmetConditions(
+  cluster: Cluster,
+  givenUp: ReadonlySet<Host>,
+  findings: ViolationRecorder,
+): readonly UnmetCondition[] {
   const { running, state } = cluster;
-  if (running === undefined) return isTakenOver(cluster) ? [] : [{ invariant: "L1", sentence: "no coordinator runs" }];
+  if (running === undefined)
+    return findings.exempts("L1 nodes obey old data", isTakenOver(cluster))
+      ? []
+      : [{ invariant: "L1", sentence: "no coordinator runs" }];
   const hosts = cluster.nodes.filter((host) => isLiveMember(state, host));
   const disconnected = hosts.find((host) => !running.coordinator.isReady(host.id));
   if (disconnected !== undefined)
@@ -43,6 +50,7 @@ export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): r
         sentence: `${disconnected.name} is not in contact: ${running.coordinator.statusMessageOf(disconnected.id)}`,
       },
     ];
+  countCases(state, findings);
   return [
     ...[...state.service.values()].flatMap((service) => checkService(cluster, service, hosts)),
     ...hosts.flatMap((host) => checkOrphans(state, host, givenUp)),
@@ -53,6 +61,15 @@ export function unmetConditions(cluster: Cluster, givenUp: ReadonlySet<Host>): r
     ...checkHistoryLimits(cluster),
     ...hosts.flatMap((host) => checkLimits(state, host)),
   ];
+}
+
+function countCases({ service, rollout, node, task }: State, findings: ViolationRecorder): void {
+  const tasks = [...task.values()];
+  if (service.size > 0) findings.count("L1 steady state");
+  if (rollout.values().some(isInProgress)) findings.count("L2 rollouts end");
+  if (node.values().some(({ availability }) => availability === "drain")) findings.count("L5 drained node");
+  if (tasks.some(({ nodeId }) => nodeId === undefined)) findings.count("L6 waiting task");
+  if (tasks.some(({ desired }) => desired === "shutdown")) findings.count("S21 history");
 }
 
 /**
@@ -295,9 +312,12 @@ function hasBadSuccessor(state: State, container: SimContainer): boolean {
 // --- L3
 
 /** Reports steps that a full plan contains but the coordinator's incremental planner missed. */
-export function missedPlanSteps(cluster: Cluster): readonly UnmetCondition[] {
-  if (cluster.running?.coordinator.isIdle !== true) return [];
-  return isPausedInClockStep(cluster) || hasUnplannedHeartbeat(cluster) ? [] : checkPlanIsEmpty(cluster);
+export function missedPlanSteps(cluster: Cluster, findings: ViolationRecorder): readonly UnmetCondition[] {
+  if (findings.exempts("L3 coordinator busy", cluster.running?.coordinator.isIdle !== true)) return [];
+  if (findings.exempts("L3 paused in a clock step", isPausedInClockStep(cluster))) return [];
+  if (findings.exempts("L3 heartbeat of an edge node", hasUnplannedHeartbeat(cluster))) return [];
+  findings.count("L3 full plan");
+  return checkPlanIsEmpty(cluster);
 }
 
 /** A heartbeat may let an edge node take the tasks of a lost one. The planner looks for that only at intervals. */

@@ -80,7 +80,7 @@ export class TrialChecks {
       before !== undefined && before.deregistration === undefined && task.deregistration !== undefined;
     if (isShuttingDown && task.stopCause === "trial_ended")
       this.#findings.check(
-        "S11",
+        "S11 tasks after a trial",
         hashOf(state, task) !== hashOf(state, { ...task, specVersion: service.version }) ||
           task.forceUpdateCount < service.forceUpdateCount,
         () => `${service.name}.${task.slot} ends (${task.desiredReason}), and is what the service goes back to`,
@@ -89,7 +89,7 @@ export class TrialChecks {
     const phase = rollout.paused?.previousState ?? rollout.state;
     if (isShuttingDown && (phase === "trial" || phase === "switched") && !isNewTask(state, rollout, task))
       this.#findings.check(
-        "S10",
+        "S10 old tasks stay",
         task.stopCause !== "update",
         () =>
           `${service.name}.${task.slot} of version ${task.specVersion} goes while ${rollout.toVersion} is in ${phase}`,
@@ -107,7 +107,11 @@ export class TrialChecks {
     const slots = new Set(newTasksOf(state, rollout).flatMap(({ slot }) => (slot > total ? [] : slot))).add(task.slot);
     const { canaries } = strategy;
     const share = "tasks" in canaries ? canaries.tasks : Math.max(1, Math.floor((total * canaries.percent) / 100));
-    this.#findings.check("S8", slots.size <= share, () => `${slots.size} canaries of ${service.name}, ${share} may be`);
+    this.#findings.check(
+      "S8 canaries",
+      slots.size <= share,
+      () => `${slots.size} canaries of ${service.name}, ${share} may be`,
+    );
   }
 
   rollout(state: State, next: Rollout, view: CoordinatorView): void {
@@ -117,7 +121,7 @@ export class TrialChecks {
     // A user may roll back to the canary version before a later update has started. The canary phase then continues.
     const goesOn = before?.toVersion === next.toVersion && (before.paused?.previousState ?? before.state) === "trial";
     this.#findings.check(
-      "S11",
+      "S11 rollback without a trial",
       // A cancelled canary rollout is saved again when a clock step shifts its timestamps.
       goesOn || !(next.state === "trial" && service.isRollback && next.toVersion === service.version),
       () => `${service.name} goes back by a trial`,
@@ -132,17 +136,24 @@ export class TrialChecks {
     const strategy = strategyOf(state, service);
     if (strategy === undefined) return;
     // A global service does not wait for a node that is down.
-    const fresh = newTasksOf(state, before).filter((task) => task.boundNodeId === undefined || !view.isLost(task));
+    const fresh = newTasksOf(state, before).filter(
+      (task) =>
+        task.boundNodeId === undefined || !this.#findings.exempts("S10 node of a global task down", view.isLost(task)),
+    );
     const slots = [...Map.groupBy(fresh, (task) => task.boundNodeId ?? task.slot).values()];
     const isWorking = slots.every((slot) => slot.some((task) => view.isHealthy(task) || isCompleted(state, task)));
-    this.#findings.check("S10", isWorking, () => `${service.name} is promoted, and not every new task is healthy`);
+    this.#findings.check(
+      "S10 healthy when promoted",
+      isWorking,
+      () => `${service.name} is promoted, and not every new task is healthy`,
+    );
     if ((service.rolloutRequest?.promotions ?? 0) > (before.handledRequests?.promotions ?? 0)) return;
     const holdMs = strategy.holdMs ?? Number.POSITIVE_INFINITY;
     const heldMs = slots.map((slot) => this.#healthyForMs(state, before, slot, view.nowMs));
     const least = Math.min(...heldMs, Number.POSITIVE_INFINITY);
     this.#findings.check(
-      "S10",
-      slots.length === 0 || least >= holdMs - ROUNDING_MS,
+      "S10 time of the trial",
+      this.#findings.exempts("S10 no new task", slots.length === 0) || least >= holdMs - ROUNDING_MS,
       () => `${service.name} is promoted after ${least} ms of healthy tasks, and ${holdMs} were asked for`,
     );
   }

@@ -1,8 +1,11 @@
-// Records the first invariant violation of a simulation, which ends the run.
+// Records the first invariant violation of a simulation, which ends the run, and how often each check applied.
+
+import type { CheckName, ExemptionName } from "./check-names.ts";
 
 export type Violation = { readonly invariant: string; readonly sentence: string; readonly atMs: number };
 
 export class ViolationRecorder {
+  readonly uses = new Map<string, number>();
   readonly #now: () => number;
   #first: Violation | undefined;
   readonly #waived: RegExp[] = [];
@@ -15,18 +18,41 @@ export class ViolationRecorder {
     return this.#first;
   }
 
-  /** Ignores these invariants from now on, because something has happened after which davit does not promise them. */
-  waive(invariants: RegExp): void {
-    this.#waived.push(invariants);
+  /** Ignores these checks from now on, because something has happened after which davit does not promise them. */
+  waive(name: ExemptionName, checks: RegExp): void {
+    this.uses.set(name, 1);
+    this.#waived.push(checks);
   }
 
-  report(invariant: string, sentence: string): void {
-    if (this.#waived.some((pattern) => pattern.test(invariant))) return;
+  /** Returns `applies`, and counts the exemption if it does. */
+  exempts(name: ExemptionName, applies: boolean): boolean {
+    if (applies) this.#addUse(name);
+    return applies;
+  }
+
+  /** Counts a case for a check that calls `report` itself. */
+  count(name: CheckName): void {
+    if (!this.#isWaived(name)) this.#addUse(name);
+  }
+
+  /** `name` is an invariant or one of its checks. */
+  report(name: string, sentence: string): void {
+    if (this.#isWaived(name)) return;
+    const [invariant = name] = name.split(" ");
     this.#first ??= { invariant, sentence, atMs: this.#now() };
   }
 
-  /** Reports a violation unless `holds` is true. The message is built only on failure. */
-  check(invariant: string, holds: boolean, sentence: () => string): void {
-    if (!holds) this.report(invariant, sentence());
+  /** Counts a case, and reports a violation unless `holds` is true. The message is built only on failure. */
+  check(name: CheckName, holds: boolean, sentence: () => string): void {
+    this.count(name);
+    if (!holds) this.report(name, sentence());
+  }
+
+  #isWaived(name: string): boolean {
+    return this.#waived.some((pattern) => pattern.test(name));
+  }
+
+  #addUse(name: string): void {
+    this.uses.set(name, (this.uses.get(name) ?? 0) + 1);
   }
 }

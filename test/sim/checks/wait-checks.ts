@@ -14,7 +14,7 @@ import { isEngineDown } from "./node-gone.ts";
 const PLACED_WITHIN_MS = 15_000;
 
 export const NEEDLESS_WAIT_RULE: DeadlineRule = {
-  invariant: "L6",
+  check: "L6 placed in time",
   withinMs: PLACED_WITHIN_MS,
   find: ({ queue: { state }, coordinator }) => {
     const { shuttingDown } = coordinator.worldOf(state);

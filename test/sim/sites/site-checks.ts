@@ -86,7 +86,7 @@ export class SiteChecks extends BaseObserver {
     if (node?.edge === undefined || coordinator.refusalReasonOf(id) !== undefined) return;
     const { fromMs = 0, toMs = 0 } = this.#outages.get(id) ?? {};
     this.#findings.check(
-      "E1",
+      "E1 short outage",
       toMs - fromMs >= leaseMsOf(node) - POLL_INTERVAL_MS * 10,
       () =>
         `${node.name} is lost after an outage of ${Math.round(toMs - fromMs)} ms, with a lease of ${leaseMsOf(node)}`,
@@ -100,14 +100,14 @@ export class SiteChecks extends BaseObserver {
     if (before?.desired !== "running" || node?.edge === undefined || node.confirmedDeadAtMs !== undefined) return;
     if (task.startCause !== "node_lost" || specOf(state, before)?.template.onLeaseLost === "stop") return;
     this.#findings.check(
-      "E2",
+      "E2 replacement fits",
       task.nodeId !== undefined || task.waitsFor !== undefined,
       () => `a task that fits nowhere ${task.desiredReason}`,
     );
     const target = state.node.get(task.nodeId ?? "");
     const backForMs = simulation.nowMs - (this.#returnedMs.get(task.nodeId ?? "") ?? -Infinity);
     this.#findings.check(
-      "E2",
+      "E2 returned node",
       target?.edge === undefined || backForMs >= RETURNED_MS,
       () => `a task on ${target?.name}, which returned ${Math.round(backForMs)} ms ago, ${task.desiredReason}`,
     );
@@ -115,7 +115,7 @@ export class SiteChecks extends BaseObserver {
 }
 
 const STOP_RULE: DeadlineRule = {
-  invariant: "E3",
+  check: "E3 stop",
   withinMs: 1_000,
   find: (running) => {
     const { state } = running.queue;
@@ -129,7 +129,7 @@ const STOP_RULE: DeadlineRule = {
 };
 
 export const FAILOVER_RULE: DeadlineRule = {
-  invariant: "E3",
+  check: "E3 failover",
   withinMs: 1_000,
   find: ({ queue: { state }, coordinator }) => {
     const { failoverSuspended, unresponsiveMs } = coordinator.worldOf(state);

@@ -77,6 +77,7 @@ export class DataChecks extends BaseObserver {
   poll(): void {
     this.#noteSilentHosts();
     const existing = this.#existingWrites();
+    if (this.#required.size > 0) this.#findings.count("D1 writes exist");
     for (const [write, volume] of this.#required)
       if (!existing.has(write))
         return this.#findings.report("D1", `${write} of ${volume} is on no disk and in no backup`);
@@ -103,7 +104,11 @@ export class DataChecks extends BaseObserver {
     const counts = this.#failureCounts.get(coordinator) ?? new Map<string, Set<number | undefined>>();
     const numbers = (counts.get(id) ?? new Set()).add(failedAttempts);
     this.#failureCounts.set(coordinator, counts.set(id, numbers));
-    this.#findings.check("D5", numbers.size < 3, () => `transfer ${id} goes on after ${numbers.size} failures`);
+    this.#findings.check(
+      "D5 three failures",
+      numbers.size < 3,
+      () => `transfer ${id} goes on after ${numbers.size} failures`,
+    );
   }
 
   /** Checks D2. A node that is cut off cannot know of a choice, so tasks from before the choice are exempt. */
@@ -113,13 +118,19 @@ export class DataChecks extends BaseObserver {
     if (this.#taskPlaces.has(taskId)) return this.#checkRestart(host, taskId, container);
     this.#taskPlaces.set(taskId, { host, volumes: volumesOf(container) });
     for (const name of volumesOf(container)) {
-      if ((this.#taskNumbers.get(taskId) ?? 0) < (this.#choiceNumbers.get(name) ?? 0)) continue;
+      if (
+        this.#findings.exempts(
+          "D2 task older than a choice",
+          (this.#taskNumbers.get(taskId) ?? 0) < (this.#choiceNumbers.get(name) ?? 0),
+        )
+      )
+        continue;
       const writes = this.#model.diskOf(host).writesOf(name) ?? [];
       const previous = this.#current.get(name);
       const found = new Set(writes);
       const missing = previous?.writes.filter((write) => !found.has(write)) ?? [];
       this.#findings.check(
-        "D2",
+        "D2 new task",
         missing.length === 0,
         () =>
           `${container.name} starts on ${host.name} without ${missing.length} writes of ${name} from ${previous?.host.name}`,
@@ -140,7 +151,9 @@ export class DataChecks extends BaseObserver {
       const isCopy = this.#promoted.has(volume) || oldWrites.some((write) => writes.has(write));
       if (isCopy) this.#superseded.set(taskId, { host, volume, successor, isAutomatic, silentAtMs: -Infinity });
     }
-    if (this.#superseded.size > countBefore) this.onSuperseded();
+    if (this.#superseded.size === countBefore) return;
+    this.#findings.count("D2 superseded task");
+    this.onSuperseded();
   }
 
   #noteSilentHosts(): void {
@@ -165,7 +178,7 @@ export class DataChecks extends BaseObserver {
     const couldAsk =
       Number.isFinite(host.core?.lease.confirmedBootMs) ||
       this.#cluster.simulation.nowMs - task.silentAtMs > ANSWER_TIME_MS;
-    if (couldAsk || task.isAutomatic)
+    if (!this.#findings.exempts("D2 nobody to ask", !couldAsk && !task.isAutomatic))
       this.#findings.report("D2", `${name} starts again after a reboot, although ${current.host.name} has newer data`);
   }
 
@@ -198,7 +211,8 @@ export class DataChecks extends BaseObserver {
     const writes = disk.writesOf(name);
     const existed = disk.entries.delete(name);
     this.#model.deletedVolumes.add(`${host.name} ${name}`);
-    if (writes !== undefined && this.#namedFolders.has(writes)) this.#release(writes);
+    if (writes !== undefined && this.#findings.exempts("D1 named by a command", this.#namedFolders.has(writes)))
+      this.#release(writes);
     return existed;
   }
 
@@ -234,10 +248,12 @@ export class DataChecks extends BaseObserver {
   /** Checks D3. Otherwise `keep` has named the snapshot. */
   snapshotForgotten(volume: string, forgotten: SimSnapshot, newest: SimSnapshot): void {
     const lost = forgotten.writes.filter(
-      (write) => !newest.writes.includes(write) && !this.#deletedInContainers.has(write),
+      (write) =>
+        !newest.writes.includes(write) &&
+        !this.#findings.exempts("D3 deleted in the container", this.#deletedInContainers.has(write)),
     );
     this.#findings.check(
-      "D3",
+      "D3 backup pushed out",
       lost.length === 0,
       () => `a backup of ${volume} pushes out one with ${lost.length} writes that it lacks`,
     );

@@ -66,7 +66,7 @@ export class ProtectionChecks extends BaseObserver {
         this.#nextProtectionSteps(one, volumeIds),
       );
       this.#findings.check(
-        "D9",
+        "D9 waiting move",
         withMove === withoutMove,
         () => `move ${id} changes '${withoutMove}' to '${withMove}'`,
       );
@@ -86,12 +86,13 @@ export class ProtectionChecks extends BaseObserver {
   #checkTransfer(transfer: VolumeTransfer): void {
     const { id, from, isLocked, lastError = "" } = transfer;
     this.#findings.check(
-      "D5",
+      "D5 full disk",
       !lastError.includes("No space"),
       () => `transfer ${id} goes on although the disk is full`,
     );
     const folder = this.#foreignFolderOf(transfer);
     if (!this.#obstacles.has(id)) this.#obstacles.set(id, folder);
+    if (from !== undefined && folder !== undefined) this.#findings.count("D5 target with other data");
     if (from !== undefined && isLocked === true && folder !== undefined && folder === this.#obstacles.get(id))
       this.#findings.report("D5", `move ${id} stops its services although its target has other data`);
   }
@@ -113,15 +114,19 @@ export class ProtectionChecks extends BaseObserver {
     for (const name of volumeIds.flatMap((volumeId) => state.volume.get(volumeId)?.name ?? [])) {
       const isThere =
         this.#model.diskOf(host).entries.has(name) || this.#model.deletedVolumes.has(`${host.name} ${name}`);
-      this.#findings.check("D6", isThere, () => `the second copy of ${name} is complete, but is not on ${host.name}`);
+      this.#findings.check(
+        "D6 complete second copy",
+        isThere,
+        () => `the second copy of ${name} is complete, but is not on ${host.name}`,
+      );
     }
   }
 
   /** The stacks of a run never change their settings. */
   #checkSettings(volume: Volume): void {
     const before = this.#cluster.state.volume.get(volume.id);
-    if (before !== undefined && hasBackupOrReplica(before) && !hasSameBackupAndReplica(before, volume))
-      this.#findings.report("D7", `the backups or the second copy of ${volume.name} have changed`);
+    const isKept = before === undefined || !hasBackupOrReplica(before) || hasSameBackupAndReplica(before, volume);
+    this.#findings.check("D7 settings", isKept, () => `the backups or the second copy of ${volume.name} have changed`);
   }
 
   #checkAdvice(volume: Volume): void {
@@ -129,7 +134,11 @@ export class ProtectionChecks extends BaseObserver {
     if (state.volumePin.get(volume.id)?.isMissing !== true) return;
     const view = volumeView(state, volume);
     const remedy = volumeProblems(view, () => 0).find(({ kind }) => kind === "volume_data_missing")?.remedy;
-    if (remedy !== undefined && view.copy?.at !== undefined && !/volume promote.*volume adopt/.test(remedy))
-      this.#findings.report("D8", `the advice for ${volume.name} lacks its second copy: ${remedy}`);
+    if (remedy !== undefined && view.copy?.at !== undefined)
+      this.#findings.check(
+        "D8 advice",
+        /volume promote.*volume adopt/.test(remedy),
+        () => `the advice for ${volume.name} lacks its second copy: ${remedy}`,
+      );
   }
 }

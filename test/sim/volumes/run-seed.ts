@@ -182,6 +182,7 @@ class VolumeRun {
     this.#model.fullHosts.clear();
     this.#model.failingHosts.clear();
     const user = new AdviceFollower(this.#cluster, this.#operator);
+    this.#findings.count("D4 recovery");
     const deadlineMs = simulation.nowMs + RECOVERY_DEADLINE_MS;
     while (this.#run(RECOVERY_STEP_MS)) {
       const unmet = this.#unmetCondition();
@@ -230,6 +231,7 @@ class VolumeRun {
     return {
       seed,
       violation: this.#findings.first,
+      uses: this.#findings.uses,
       hash: simulation.journal.hash,
       nodes: nodes.length,
       simulatedMs: simulation.nowMs,

@@ -52,7 +52,7 @@ export class UntrustedClients extends BaseObserver {
           if (isOpen) receive(isForged ? forgeHandshake(open, frame.nonce) : open);
         });
       this.#findings.check(
-        "S18",
+        "S18 stranger",
         frame.type !== "welcome",
         () => `${host.name} welcomes a stranger with ${isForged ? "a key of its own" : "an opening that was recorded"}`,
       );
@@ -111,11 +111,14 @@ export class UntrustedClients extends BaseObserver {
   checkStaleCoordinators(): void {
     for (const old of this.#cluster.oldMachines) {
       this.#findings.check(
-        "S2",
+        "S2 stale coordinator",
         // A node that lost its files cannot know about a newer epoch.
         old.refused !== undefined ||
-          this.#cluster.nodes.every((host) => host.hasLostFiles || host.plan.site !== undefined) ||
-          this.#isBlockedWithoutMajority(old),
+          this.#findings.exempts(
+            "S2 files lost",
+            this.#cluster.nodes.every((host) => host.hasLostFiles || host.plan.site !== undefined),
+          ) ||
+          this.#findings.exempts("S2 no majority", this.#isBlockedWithoutMajority(old)),
         () => `${old.address}, with old data, was not refused by most nodes`,
       );
     }
