@@ -12,10 +12,12 @@ export function awaitedCompletions({ dependsOn = [] }: Pick<ServiceSpec, "depend
   return dependsOn.flatMap(({ service, condition }) => (condition === "service_completed_successfully" ? service : []));
 }
 
-/** Returns the services that start only after this one has completed. */
-export function servicesAwaiting(state: State, { name }: Service): readonly Service[] {
-  return [...state.service.values()].filter(({ id, version }) =>
-    awaitedCompletions(state.serviceVersion.get(versionKey(id, version))?.spec ?? {}).includes(name),
+/** Returns the services of its stack that start only after this one has completed. */
+export function servicesAwaiting(state: State, awaited: Service): readonly Service[] {
+  return [...state.service.values()].filter(
+    ({ id, version, stack }) =>
+      stack === awaited.stack &&
+      awaitedCompletions(state.serviceVersion.get(versionKey(id, version))?.spec ?? {}).includes(awaited.name),
   );
 }
 

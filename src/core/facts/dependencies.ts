@@ -54,11 +54,23 @@ export function unmetDependency(
     }
     // A restart, and an update whose dependency is optional, only keep their order with other changes.
     const isOnlyOrdered = version.stable || (!required && service.previousVersion !== undefined);
-    if (isOnlyOrdered && !mustComplete && !isBeingUpdated(world, blocker)) continue;
+    const isPointless = service.previousVersion !== undefined && hasNothingToStart(world, blocker, dependency);
+    if ((isOnlyOrdered || isPointless) && !mustComplete && !isBeingUpdated(world, blocker)) continue;
     const reason = checkDependency(world, blocker, { ...dependency, required });
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
   return undefined;
+}
+
+/** Whether the dependency is global and has no node, or only had to start and has since ended for good. */
+function hasNothingToStart({ state }: World, target: Service, { condition }: Dependency): boolean {
+  const tasks = upToDateTasks(state, target).filter(({ desired }) => desired === "running");
+  if (tasks.length === 0) return target.mode.kind === "global";
+  const statuses = tasks.map(({ id }) => state.taskStatus.get(id));
+  return (
+    condition === "service_started" &&
+    statuses.every((status) => status?.state === "failed" && status.exhausted === true)
+  );
 }
 
 /** A rollback may wait only if a user asked for it, and as long as all tasks of the service work. */

@@ -6,12 +6,14 @@ import { summarizeService } from "../../../src/api/services.ts";
 import type { ServiceView } from "../../../src/contract/services.ts";
 import { resolveService } from "../../../src/core/commands/resolve.ts";
 import { restartService, rollbackService, scaleService } from "../../../src/core/commands/services.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "../../../src/core/commands/stacks/rollback-stack.ts";
 import { stopService } from "../../../src/core/commands/stop-start.ts";
+import { asId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { Dependency, ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { StackModel } from "../../fakes/stack-model.ts";
-import { serviceOf } from "../../fakes/stacks.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { JOB, UNTIL_DONE, UPDATE } from "../../fakes/world-model.ts";
 
 const AS_JOB = { mode: { kind: "replicated-job", completions: 1, concurrency: 1 }, job: JOB } as const;
@@ -211,5 +213,39 @@ describe.each([
     expect(problemOf(world, "migrate")).toBeDefined();
     report(world, "migrate", SUCCESS);
     expect([problemOf(world, "migrate"), world.images("app")]).toEqual([undefined, ["app:2"]]);
+  });
+});
+
+test("a service of another stack cannot make a deployment wait for a completion", () => {
+  const world = new StackModel();
+  const dependsOn = [
+    { service: "shop_web", condition: "service_completed_successfully", required: false, restart: false },
+  ] as const;
+  world.command(deployStack(stackOf("blog", [{ ...serviceOf("blog", "app"), dependsOn }])));
+  world.deployStack([serviceOf("shop", "web")]);
+  expect(world.progressOf("web")).toMatchObject(SUCCEEDED);
+});
+
+describe("an update does not wait for the start of an unchanged dependency", () => {
+  const dependent = (version: number): ServiceSpec => ({ ...app(version), ...after("migrate", "service_started") });
+
+  test("that has run and exited with an error", () => {
+    const world = new StackModel();
+    world.deployStack([migration(1), dependent(1)]);
+    report(world, "migrate", FAILURE);
+    world.deployStack([migration(1), dependent(2)]);
+    expect(world.images("app")).toEqual(["app:2"]);
+  });
+
+  test("that is global and has no node left", () => {
+    const world = new StackModel();
+    const constraints = [{ attribute: "node.hostname", operator: "==", value: "n3" }] as const;
+    const template = { placement: { ...app(1).template.placement, constraints } };
+    const onOneNode = serviceOf("shop", "migrate", { mode: { kind: "global" }, template });
+    world.deployStack([onOneNode, dependent(1)]);
+    world.availability(asId("n3"), "drain");
+    world.run(20_000);
+    world.deployStack([onOneNode, dependent(2)]);
+    expect(world.images("app")).toEqual(["app:2"]);
   });
 });
