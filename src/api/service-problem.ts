@@ -2,6 +2,7 @@
 // merely starting, or waiting for another task, is not a problem. Pure.
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
+import { rollbackCommandFor } from "../core/commands/stacks/rollback-stack.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { isOnHoldFor } from "../core/facts/blocked-volumes.ts";
 import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
@@ -208,7 +209,9 @@ function liveTaskProblem(
     return {
       cause,
       reason,
-      hint: isUpdateHalted ? `${hint}. ${service.isRollback ? "Then" : "Or"} ${haltedUpdateHint(service)}` : hint,
+      hint: isUpdateHalted
+        ? `${hint}. ${service.isRollback ? "Then" : "Or"} ${haltedUpdateHint(world, service)}`
+        : hint,
       taskId: task.id,
       ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, template) : undefined),
     };
@@ -219,16 +222,16 @@ function liveTaskProblem(
     ? {
         cause: "update_paused",
         reason: state.rollout.get(service.id)?.message ?? "",
-        hint: `${service.isRollback ? "remove the cause, and" : "deploy a corrected version, or"} ${haltedUpdateHint(service)}`,
+        hint: `${service.isRollback ? "remove the cause, and" : "deploy a corrected version, or"} ${haltedUpdateHint(world, service)}`,
       }
     : undefined;
 }
 
 /** A rollback that has failed is not rolled back, because that leads to the version that was given up. */
-function haltedUpdateHint({ name, isRollback }: Service): string {
-  return isRollback
-    ? `continue the rollback: davit rollout resume ${name}`
-    : `roll back: davit service rollback ${name}`;
+function haltedUpdateHint({ state }: World, service: Service): string {
+  return service.isRollback
+    ? `continue the rollback: davit rollout resume ${service.name}`
+    : `roll back: ${rollbackCommandFor(state, service)}`;
 }
 
 /** Returns a problem if the first start or an update of the service waits for a dependency that has failed. */

@@ -1,8 +1,11 @@
 // Rolls back the last deployment of a stack in one commit. Each service that got a new version in that deployment
-// returns to its previous version. Versions belong to the same deployment if they have the same creation time. Pure.
+// returns to its previous version. Versions belong to the same deployment if they have the same creation time. A failed
+// migration and the updates that wait for it go back together, even if they are from different deployments. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
+import { servicesAwaiting } from "../../facts/completion.ts";
+import { isPausedByFailure } from "../../facts/rollouts.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
@@ -18,7 +21,7 @@ import { describeSpecChange, joinDifferences } from "./describe-change.ts";
 /** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
 export function rollbackStack(name: string): Command<DeployResult> {
   return (state, context) => {
-    const deployed = servicesOfLastDeployment(state, name);
+    const deployed = servicesToRollBack(state, name);
     const changeSet = new ChangeSet();
     const steps: DeployStepView[] = [];
     const warnings: string[] = [];
@@ -53,6 +56,53 @@ export function rollbackStack(name: string): Command<DeployResult> {
   };
 }
 
+/** Returns the command line that undoes the failed update of a service, and the updates that wait for its completion. */
+export function rollbackCommandFor(state: State, service: Service): string {
+  const { stack } = service;
+  const group = withWaitingUpdates(state, service);
+  if (stack !== undefined && group.length > 1 && servicesToRollBack(state, stack).some(({ id }) => id === service.id))
+    return `davit stack rollback ${stack}`;
+  // The waiting services go first, because the rollback of their dependency could let them start.
+  return group
+    .toReversed()
+    .map(({ name }) => `davit service rollback ${name}`)
+    .join(" && ");
+}
+
+function servicesToRollBack(state: State, stack: string): readonly Service[] {
+  const deployed = servicesOfLastDeployment(state, stack);
+  const groups = [...state.service.values()]
+    .filter((service) => {
+      const rollout = state.rollout.get(service.id);
+      return (
+        service.stack === stack && rollout !== undefined && isPausedByFailure(rollout) && isUnproven(state, service)
+      );
+    })
+    .map((service) => withWaitingUpdates(state, service))
+    .filter((group) => group.some((service) => deployed.includes(service)));
+  return [...new Set([...deployed, ...groups.flat()])].sort(byName);
+}
+
+/** Returns the service, then those whose update waits for it to complete, and then those that wait for these. */
+function withWaitingUpdates(state: State, awaited: Service): readonly Service[] {
+  const blocked = [...state.service.values()].filter(
+    (service) =>
+      service.stack === awaited.stack &&
+      state.rollout.get(service.id)?.isBlocked === true &&
+      isUnproven(state, service),
+  );
+  const waiting = new Set(servicesAwaiting(state, awaited).filter((service) => blocked.includes(service)));
+  for (const { name } of waiting)
+    for (const other of blocked)
+      if (currentVersion(state, other).spec.dependsOn?.some(({ service }) => service === name)) waiting.add(other);
+  return [awaited, ...waiting];
+}
+
+/** Whether the service was updated to a version that has not become stable. */
+function isUnproven(state: State, service: Service): boolean {
+  return !service.isRollback && service.previousVersion !== undefined && !currentVersion(state, service).stable;
+}
+
 /**
  * Returns the services whose current version was created by the stack's last deployment. The temporary jobs of
  * `davit run` (`oneOffSourceId`) are left out.
@@ -64,7 +114,7 @@ function servicesOfLastDeployment(state: State, stack: string): readonly Service
   if (services.length === 0)
     throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
   const deployedAtMs = Math.max(...services.map(({ id }) => versionsOf(state, id).at(-1)?.createdAtMs ?? 0));
-  return services.filter((service) => currentVersion(state, service).createdAtMs === deployedAtMs).sort(byName);
+  return services.filter((service) => currentVersion(state, service).createdAtMs === deployedAtMs);
 }
 
 function nothingToRollBackError(stack: string): DavitError {
