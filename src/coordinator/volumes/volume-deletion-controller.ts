@@ -92,7 +92,7 @@ export class VolumeDeletionController extends Controller {
     const pin = pinOfCurrentData(queue.state, volume, target.nodeId);
     const name = queue.state.volume.get(pin?.id ?? "")?.name;
     if (pin?.createdOnNodeIds === undefined || name === undefined) return [];
-    for (const nodeId of pin.nodeIds.filter((id) => worldOf(queue.state).presence.get(id) === "ready")) {
+    for (const nodeId of dataNodesOf(pin).filter((id) => worldOf(queue.state).presence.get(id) === "ready")) {
       const inventory = withoutRecreatedVolumes(queue.state, nodeId, await this.#list(nodeId));
       if (inventory?.has(name) !== false && !isEmptyOrReplaced(inventory?.get(name), old, target)) return [];
     }

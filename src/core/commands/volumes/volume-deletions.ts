@@ -3,6 +3,7 @@
 // old (stale) copy is data on a node that is no longer the volume's current data. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
+import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
@@ -285,7 +286,7 @@ function pinIfDeletingLastCopy(
   if (deletion.generation !== undefined && pin.lineage !== undefined && pin.lineage.generation !== deletion.generation)
     return pin;
   if (pin.nodeIds.length === 0) return undefined;
-  return pin.isMissing === true || pin.nodeIds.every(isNodeUnavailable) ? pin : undefined;
+  return pin.isMissing === true || dataNodesOf(pin).every(isNodeUnavailable) ? pin : undefined;
 }
 
 /**

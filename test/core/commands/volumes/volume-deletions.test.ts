@@ -250,6 +250,17 @@ describe("an old copy that was pruned while its node was down", () => {
     expect([copiesOf(shop), shop.pin?.staleNodeIds]).toEqual([[], [shop.dataNode]]);
   });
 
+  test("the separate data of a global service on another node does not count as the current data", () => {
+    const { shop, blocker, keep } = shopWithReturnedNode();
+    const pin = shop.pin ?? expect.fail("the volume has no node");
+    const nodeIds = [shop.other, shop.world.node("n9")];
+    shop.world.state.volumePin.set(pin.id, { ...pin, nodeIds, tiedNodeIds: [shop.other] });
+    shop.world.lose(shop.other);
+    expect(blocker()).toBe("last copy");
+    keep();
+    expect([copiesOf(shop), shop.pin?.staleNodeIds]).toEqual([[], [shop.dataNode]]);
+  });
+
   test("davit cancels the deletion of a volume's outdated data and lists that data again if the current data was deleted outside davit", () => {
     const { shop, keep } = shopWithReturnedNode();
     const pin = shop.pin ?? expect.fail("the volume has no node");
