@@ -45,6 +45,8 @@ const volumeSchema = z
     oldOn: optional(z.array(text)),
     /** Those of `oldOn` that were removed from the cluster. Absent if there are none. */
     oldOnRemoved: optional(z.array(text)),
+    /** Those of `oldOnRemoved` whose host was replaced, or has joined again without its data. */
+    oldOnReplaced: optional(z.array(text)),
     /** Names of the nodes with files in a Docker volume of this name that davit has neither created nor used. */
     otherDataOn: optional(z.array(text)),
     /** The nodes whose stale data or second copy has no files. */

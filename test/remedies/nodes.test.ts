@@ -185,6 +185,34 @@ describe("the replacement of a dead host", () => {
     expect((await problemOf(serving, "volume_node_removed")).remedy).toContain("davit volume promote shop_data");
     await serving.client("POST /v1/volumes/{ref}/promote", { ref: id });
   });
+
+  test.each([REPLACE_N2, REPLACE_N2_ELSEWHERE])(
+    "after `%s`, no advice for a volume needs the old host",
+    async (line) => {
+      const serving = await serveNodes(3);
+      const { model } = serving.backend;
+      for (const id of [N1, N3]) model.availability(id, "pause");
+      await deployDatabase(serving, { volume: "shop_data" });
+      model.availability(N3, "active");
+      const [{ id } = expect.fail("no volume")] = model.state.volume.values();
+      model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N3, snapshotAtMs: model.nowMs });
+      const expectNoOldHost = async (kind: "volume_node_removed" | "service_degraded"): Promise<void> => {
+        const { reason, remedy } = await problemOf(serving, kind);
+        expect(`${reason}. ${remedy}`).not.toMatch(/host again|node add|--node former/);
+      };
+      model.lose(N2);
+      await paste(serving, `davit ${line}`, AGREES);
+      await expectNoOldHost("volume_node_removed");
+      await expectNoOldHost("service_degraded");
+
+      // The promotion turns the data on the old host into an old copy.
+      await serving.client("POST /v1/volumes/{ref}/promote", { ref: id });
+      serving.backend.run(10_000);
+      model.lose(N3);
+      serving.backend.run(60_000);
+      await expectNoOldHost("service_degraded");
+    },
+  );
 });
 
 describe("other problems of nodes", () => {

@@ -61,6 +61,18 @@ export function keptVolumesOn({ state }: World, { id }: Node): readonly string[]
   return volumes.length === 0 ? undefined : volumes.map(({ name }) => name);
 }
 
+function oldCopiesOnRemovedNodes(
+  state: State,
+  ids: readonly NodeId[],
+): Pick<VolumeView, "oldOnRemoved" | "oldOnReplaced"> {
+  const removed = ids.filter((id) => !state.node.has(id));
+  const replaced = removed.filter((id) => state.removedNode.get(id)?.hasRejoinedWithoutData === true);
+  return {
+    ...(removed.length > 0 && { oldOnRemoved: removed.map((id) => nodeName(state, id)) }),
+    ...(replaced.length > 0 && { oldOnReplaced: replaced.map((id) => nodeName(state, id)) }),
+  };
+}
+
 /**
  * Builds the view of a volume. A service can have a separate volume for each of its replicas. `replicas` lists the
  * names of those volumes, and `replica` is the number of the replica that such a volume belongs to. `copy` is the
@@ -74,7 +86,6 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
   const staleNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
-  const oldOnRemoved = staleNodeIds.flatMap((nodeId) => (state.node.has(nodeId) ? [] : nodeName(state, nodeId)));
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
   const formerServices = services.length === 0 && ids.length > 0 ? formerServicesOf(state, volume) : [];
   const oldCopyWrites = writesInOldCopiesOf(state, volume).map(({ nodeId, sinceMs, untilMs }) => ({
@@ -97,7 +108,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...(ids.length > 1 && tiedNodeIds.length > 0 && { tiedTo: tiedNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
     ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
-    ...(oldOnRemoved.length > 0 && { oldOnRemoved }),
+    ...oldCopiesOnRemovedNodes(state, staleNodeIds),
     ...(otherDataNodeIds.length > 0 && { otherDataOn: otherDataNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(originalName === undefined
       ? {}

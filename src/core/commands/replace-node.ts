@@ -12,7 +12,7 @@ import { applyChanges, copyState, type State } from "../model/world.ts";
 import { meetsConstraint } from "../place/constraint.ts";
 import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
 import { writableHostFolders } from "./checks/check-host-folders.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { confirmDead, removeNode } from "./nodes.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { recordLostStandby } from "./standby-protection.ts";
@@ -36,6 +36,7 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
     run(confirmDead({ ref: oldId, isConnected: false }));
     run(removeNode(oldId, { isHostCleaned: false, deletedVolumeNames: new Set() }));
     const { node, dataMessage } = run(addNode({ ...withSettingsOf(old, fields), availability }, data));
+    run(() => recordDataAsLost(state, oldId));
     const { lostStandby } = clusterOf(state);
     if (lostStandby?.nodeId === oldId)
       run(() => recordLostStandby(state, { ...lostStandby, nodeId: node.id, isReplaced: true }));
@@ -51,6 +52,14 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
       result: { node, dataMessage: [dataMessage, pauseMessage].filter((text) => text !== "").join("; ") },
     };
   };
+}
+
+/** Keeps the advice for volumes from counting on the old host. Its data is still recognised if it joins after all. */
+function recordDataAsLost(state: State, id: NodeId): CommandOutcome<void> {
+  const removed = state.removedNode.get(id);
+  if (removed === undefined) return unchanged(undefined);
+  const record = { ...removed, hasRejoinedWithoutData: true as const };
+  return { ...unchanged(undefined), changes: [{ op: "put", kind: "removedNode", record }] };
 }
 
 /** Public addresses and devices belong to a machine, so a host at another address does not get those. */

@@ -31,7 +31,7 @@ export type RemovedNode = {
     /** The reason why davit stopped retrying. Absent while it still retries. */
     readonly abortReason?: string;
   };
-  /** Set if the host joined again but no longer had the data of its volumes. */
+  /** Set if the host, or one that replaces it, joined without the data of its volumes. */
   readonly hasRejoinedWithoutData?: true;
 };
 

@@ -64,7 +64,7 @@ export function recoveryAdvice(
       isPoorChoice: node === undefined && dataNodeWithRepository(volume) !== undefined,
     });
   }
-  for (const oldNode of oldOn) {
+  for (const oldNode of oldOn.filter((one) => volume.oldOnReplaced?.includes(one) !== true)) {
     const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
     const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
     const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
