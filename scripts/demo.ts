@@ -55,7 +55,6 @@ async function prepare(): Promise<void> {
   await reporter.step("takes down what an earlier demo left", () => cleanLab(lab));
   await reporter.step("boots three hosts with systemd and an SSH server, and nothing of Docker", async () => {
     await lab.up(HOSTS.length, "bare");
-    // The hosts get their packages from this machine, so the demo needs no network.
   });
   await reporter.step("makes the shop's images for a registry of its own", async () => {
     await lab.registryUp();
