@@ -67,10 +67,7 @@ function hasNothingToStart({ state }: World, target: Service, { condition }: Dep
   const tasks = upToDateTasks(state, target).filter(({ desired }) => desired === "running");
   if (tasks.length === 0) return target.mode.kind === "global";
   const statuses = tasks.map(({ id }) => state.taskStatus.get(id));
-  return (
-    condition === "service_started" &&
-    statuses.every((status) => status?.state === "failed" && status.exhausted === true)
-  );
+  return condition === "service_started" && statuses.every((status) => status?.state === "failed" && status.exhausted);
 }
 
 /** A rollback may wait only if a user asked for it, and as long as all tasks of the service work. */
