@@ -31,6 +31,7 @@ import {
 } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import type { Rollout } from "../core/model/rollout.ts";
+import { isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { nodesForTemplates } from "../core/place/node-constraints.ts";
@@ -340,7 +341,9 @@ function convergedOutcome(
 ): Outcome {
   // Do not report the rollback if the service was changed again afterwards, for example by scaling.
   const isLatestChange = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
-  if (rollout.state === "rolled_back" && isLatestChange)
+  const hasCompleted =
+    isRunSkipped(service) || (desiredTaskCount > 0 && activeTasks.every((task) => isCompleted(state, task)));
+  if (rollout.state === "rolled_back" && isLatestChange && (!hasCompleted || service.isAutoRollback === true))
     return { state: "rolled_back", done: true, ok: service.isAutoRollback !== true, message: rollout.message };
   if (rollout.state === "watching")
     return { state: "watching", done: !waitMonitor, ok: true, message: rollout.message };
@@ -349,13 +352,15 @@ function convergedOutcome(
     const message = `${taskName(endedTask, state)} has ended; to start it again, run davit service restart ${service.name}`;
     return { state: "converged", done: true, ok: true, message };
   }
-  if (desiredTaskCount > 0 && activeTasks.every((task) => isCompleted(state, task)))
+  if (hasCompleted)
     return {
       state: "converged",
       done: true,
       ok: true,
       result: "completed",
-      message: `completed; davit start ${service.name} runs it again`,
+      message: isRunSkipped(service)
+        ? "completed earlier, and not run again"
+        : `completed; davit start ${service.name} runs it again`,
     };
   return {
     state: "converged",

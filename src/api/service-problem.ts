@@ -31,6 +31,7 @@ import {
 } from "../core/facts/tasks.ts";
 import { isClusterImage } from "../core/model/image.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
+import { isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode, type TaskTemplate } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import type { ClusterUsage } from "../core/place/cluster-usage.ts";
@@ -133,7 +134,7 @@ export function serviceProblem(
   usage: () => ClusterUsage,
 ): ServiceView["problem"] {
   const { service, tasks, activeTasks, desiredTaskCount, hasNoTasksLeft } = summary;
-  if (isJobMode(service.mode)) return undefined;
+  if (isJobMode(service.mode) || isRunSkipped(service)) return undefined;
   const currentProblem = liveTaskProblem(world, nowMs, service, activeTasks);
   const crashLoop = findCrashLoop(
     world.state,

@@ -39,7 +39,7 @@ import type {
 import { publishedPortsOf } from "../core/model/published-port.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
 import type { Rollout } from "../core/model/rollout.ts";
-import { desiredReplicas } from "../core/model/scale.ts";
+import { desiredReplicas, isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { ClusterUsage } from "../core/place/cluster-usage.ts";
@@ -263,13 +263,13 @@ function servingTasks(
 function desiredCount(world: World, service: Service, version: ServiceVersion, activeTasks: readonly Task[]): number {
   switch (service.mode.kind) {
     case "replicated":
-      return desiredReplicas(service) ?? 0;
+      return isRunSkipped(service) ? 0 : (desiredReplicas(service) ?? 0);
     // A job has no fixed number of running tasks; its runs report its progress.
     case "replicated-job":
     case "global-job":
       return activeTasks.length;
     case "global":
-      return service.stopped === true ? 0 : countGlobalNodes(world, version, activeTasks);
+      return service.stopped === true || isRunSkipped(service) ? 0 : countGlobalNodes(world, version, activeTasks);
   }
 }
 
@@ -329,7 +329,8 @@ export function serviceView(
         };
   const problem = serviceProblem(world, nowMs, summary, usage);
   const publishedPorts = publishedPortsOf(version.spec.template.ports, service.ports ?? []);
-  const completed = isJobMode(service.mode) ? 0 : serving.filter((task) => isCompleted(state, task)).length;
+  const skipped = skippedTaskCount(service);
+  const completed = isJobMode(service.mode) ? 0 : skipped || serving.filter((task) => isCompleted(state, task)).length;
   return {
     id: service.id,
     index: service.index,
@@ -340,7 +341,7 @@ export function serviceView(
     mode: service.mode,
     version: service.version,
     ...optionalField("previousVersion", service.previousVersion),
-    desired: desiredTaskCount,
+    desired: desiredTaskCount + skipped,
     running: summary.runningCount,
     healthy: healthy.length,
     ...optionalField("address", service.address),
@@ -358,6 +359,12 @@ export function serviceView(
     createdAt: toIsoTime(service.createdAtMs),
     updatedAt: toIsoTime(service.updatedAtMs),
   };
+}
+
+/** Returns the number of tasks that are shown as completed because a rollback did not run them again. */
+function skippedTaskCount(service: Service): number {
+  if (!isRunSkipped(service) || isJobMode(service.mode) || service.stopped === true) return 0;
+  return desiredReplicas(service) ?? 1;
 }
 
 /** Whether the rollout does not yet reflect the service's last change, or a request to resume. */

@@ -47,6 +47,20 @@ test("an application is updated after its migration has succeeded, and keeps its
   expect(await appPage()).toContain("v2");
 }, 300_000);
 
+test("a rollback does not run the earlier migration again, and the next deployment runs the new one", async () => {
+  const deploy = (tag: string, script: string): ReturnType<LabStack["deploy"]> =>
+    stack.deploy(release(tag, script, { volumes: ["runs:/runs"] }), [], ["runs"]);
+  const hasRunOnce = "test $$(grep -c x /runs/first) = 1";
+  expect(await deploy("v1", "echo x >> /runs/first")).toMatchObject(SUCCESS);
+  expect(await deploy("v2", hasRunOnce)).toMatchObject(SUCCESS);
+  await cluster.coordinator.must(["stack", "rollback", stack.name]);
+  expect(await appPage()).toContain("v1");
+  expect((await cluster.coordinator.cli(["stack", "ls"])).stdout).toContain("healthy (1 completed)");
+  expect((await deploy("v1", "echo x >> /runs/first")).stderr).toContain("completed earlier, and not run again");
+  expect(await deploy("v2", hasRunOnce)).toMatchObject(SUCCESS);
+  expect(await stack.tasks("migrate")).toMatchObject([{ specVersion: 3, state: "complete" }]);
+});
+
 test("a migration that completes at its fourth attempt leaves no problem", async () => {
   const script = "echo x >> /state/tries; test $$(grep -c x /state/tries) -gt 3";
   const services = release("v1", script, { restart: "on-failure", volumes: ["state:/state"] });

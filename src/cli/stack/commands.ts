@@ -409,7 +409,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
   docs: {
     brief: "return all services of the last deployment to their previous versions",
     fullDescription:
-      "Returns every service that the last deployment or service update changed to its previous version. Numbers of replicas and the data in volumes stay as they are. Services that the deployment created stay, and services that it removed do not come back.",
+      "Returns every service that the last deployment or service update changed to its previous version. Numbers of replicas and the data in volumes stay as they are, and a migration that has completed does not run again. Services that the deployment created stay, and services that it removed do not come back.",
   },
   parameters: {
     aliases: { ...PROJECT_ALIASES, d: "detach" },

@@ -5,6 +5,7 @@ import { findFailedAttempt, servicesAwaiting, upToDateTasks, wasCancelledFor } f
 import { runsOf } from "../facts/jobs.ts";
 import { isPausedByFailure } from "../facts/rollouts.ts";
 import type { Service } from "../model/records.ts";
+import { isRunSkipped } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { DeployStepView } from "../../contract/stacks.ts";
@@ -49,11 +50,14 @@ export function retryFailedRollout(
  * Decides how a deployment retries a service or job that others wait for, and that has failed to complete. An attempt
  * that is running is not interrupted, because it may be changing data.
  */
-export function completionRetryOf(state: State, service: Service): "run_again" | "await_attempt" | undefined {
+export function completionRetryOf(
+  state: State,
+  service: Service,
+): "run_again" | "await_attempt" | "accept_rollback" | undefined {
   const dependents = servicesAwaiting(state, service);
   if (dependents.length === 0) return undefined;
   if (service.isRollback && dependents.some((dependent) => wasCancelledFor(state, service, dependent)))
-    return "run_again";
+    return isRunSkipped(service) ? "accept_rollback" : "run_again";
   if (isJobMode(service.mode)) {
     const runs = runsOf({ state }, service);
     const start = runs.findLastIndex(({ cause }) => cause === "deployed");
@@ -78,7 +82,14 @@ export function deployUnchangedService(
 ): DeployStepView {
   const subject = { kind: "service", name: service.name } as const;
   const retry = retryFailedRollout(state, changeSet, service, nowMs);
-  if (retry === undefined && completionRetryOf(state, service) === "await_attempt") {
+  const completionRetry = retry === undefined ? completionRetryOf(state, service) : undefined;
+  if (completionRetry === "accept_rollback") {
+    // The deployment asks for the version that has completed, so the services that wait for it may start.
+    const { isAutoRollback: _isAuto, ...rest } = service;
+    changeSet.replace("service", service, { ...rest, isRollback: false, updatedAtMs: nowMs });
+    return { kind: "update", subject, description: "it has completed, and does not run again", replacesTasks: false };
+  }
+  if (completionRetry === "await_attempt") {
     // Failures before `updatedAtMs` are not this deployment's.
     changeSet.replace("service", service, { ...service, updatedAtMs: nowMs });
     return {

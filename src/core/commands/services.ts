@@ -1,6 +1,7 @@
 // Defines the commands for a single service: scale, update, restart, roll back and remove. Each command increments the
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
+import { inheritedSkip, withCompletedVersions, withSkipIfCompleted } from "../facts/completed-versions.ts";
 import { removedVolumeOf } from "../facts/removed-volumes.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
@@ -231,7 +232,7 @@ export function applyRollback(
 ): Service {
   const change = `version ${service.version} → ${targetVersion}${isAbort ? " (rollout aborted)" : ""}`;
   const next = changeSet.replace("service", service, {
-    ...withoutLastChangeFields(service),
+    ...withoutLastChangeFields(withSkipIfCompleted(state, service, targetVersion)),
     version: targetVersion,
     previousVersion: service.version,
     rejectedVersions: rejectedAfterRollback(state, service, targetVersion),
@@ -298,7 +299,10 @@ export function findServiceForUpdate(state: State, verb: string, { ref, ifMatch 
   return service;
 }
 
-/** Restarts the services that depend on a changed service, if that dependency has `restart: true`. */
+/**
+ * Restarts the services that depend on a changed service, if that dependency has `restart: true`. A rollback does not
+ * restart a completed migration.
+ */
 export function restartDependents(
   state: State,
   changeSet: ChangeSet,
@@ -315,6 +319,8 @@ export function restartDependents(
     new Set(changedDependencies.map(({ name }) => name)),
   );
   for (const service of others.filter(({ name, mode }) => names.has(name) && !isJobMode(mode))) {
+    const hasCompleted = withCompletedVersions(state, service).completedVersions?.includes(service.version) === true;
+    if (hasCompleted && changedDependencies.every(({ isRollback }) => isRollback)) continue;
     const dependencyNames = changedDependencies.flatMap(({ name, stack }) => (stack === service.stack ? name : []));
     const changeReason = `restarted with ${dependencyNames.join(", ")}, which it depends on`;
     const { forceUpdateCount } = service;
@@ -348,14 +354,19 @@ export function applySpec(
   const rolloutFields = change.createsVersion || change.force ? { isRollback: false, changeReason: change.reason } : {};
   // Requests for the previous rollout do not apply to a new one.
   const next: Unindexed<"service"> = {
-    ...(change.createsVersion || change.force ? withoutLastChangeFields(service) : withoutIdleReplicas(service)),
+    ...(change.createsVersion || change.force
+      ? withoutLastChangeFields(withCompletedVersions(state, service))
+      : withoutIdleReplicas(service)),
     mode: spec.mode,
     updatedAtMs: context.nowMs,
   };
   const force = change.force ? { forceUpdateCount: service.forceUpdateCount + 1 } : {};
-  const version = change.createsVersion
+  const added =
+    change.createsVersion && addVersion(state, changeSet, service, spec, change.reason, context, change.force);
+  const version = added
     ? {
-        version: addVersion(state, changeSet, service, spec, change.reason, context, change.force).version,
+        version: added.version,
+        ...inheritedSkip(state, service, added),
         previousVersion: versionBeforeDeployment(state, service),
         ...(change.isPartialDeployment === true ? { isPartialDeployment: true as const } : {}),
       }

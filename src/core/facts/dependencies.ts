@@ -4,7 +4,7 @@
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
-import { desiredReplicas } from "../model/scale.ts";
+import { desiredReplicas, isRunSkipped } from "../model/scale.ts";
 import { type Dependency, isJobMode } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./completion.ts";
@@ -40,7 +40,7 @@ export function unmetDependency(
   tasks: readonly Task[],
 ): UnmetDependency | undefined {
   const { dependsOn = [] } = version.spec;
-  if (service.stopped === true) return undefined;
+  if (service.stopped === true || isRunSkipped(service)) return undefined;
   if (dependsOn.length === 0 || hasVersionStarted(world, service, version, tasks)) return undefined;
   if (service.isRollback && !mayRollbackWait(world, service, tasks)) return undefined;
   for (const dependency of dependsOn) {
@@ -152,7 +152,7 @@ function checkJobDependency(
 function checkServiceDependency(world: World, target: Service, { condition }: Dependency): UnmetCondition | undefined {
   const { state } = world;
   const replicas = desiredReplicas(target);
-  if (replicas === 0) return undefined;
+  if (replicas === 0 || isRunSkipped(target)) return undefined;
   const liveTasks = [...state.task.values()].filter(
     (task) => task.serviceId === target.id && task.desired === "running",
   );

@@ -151,6 +151,10 @@ export type Service = {
   readonly previousVersion?: number;
   /** The versions that users have undone with rollbacks. Earlier releases omit it, so read it with `isRejected`. */
   readonly rejectedVersions?: readonly number[];
+  /** For a migration: the versions that had completed at the time of its last change. */
+  readonly completedVersions?: readonly number[];
+  /** Set by a rollback to one of `completedVersions`. Read it with `isRunSkipped`. */
+  readonly skippedRun?: { readonly version: number; readonly forceUpdateCount: number };
   /**
    * Incremented by `update --force`. Tasks created with a lower value are replaced even if their template is unchanged.
    */

@@ -17,6 +17,14 @@ export function desiredReplicas(service: Pick<Service, "mode" | "idleReplicas" |
   return stopped === true ? 0 : Math.min(idleReplicas ?? mode.replicas, mode.replicas);
 }
 
+/**
+ * Whether a migration was rolled back to a version that had already completed. It then gets no tasks and counts as
+ * completed, until it is changed or restarted.
+ */
+export function isRunSkipped({ skippedRun, version, forceUpdateCount }: Service): boolean {
+  return skippedRun?.version === version && skippedRun.forceUpdateCount === forceUpdateCount;
+}
+
 /** Returns the service without its `idleReplicas` field, so that it has its configured number of replicas again. */
 export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>({
   idleReplicas: _asleep,

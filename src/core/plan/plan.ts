@@ -8,7 +8,7 @@ import { asId, type IdSource, type NodeId, type ServiceId } from "../model/ids.t
 import type { NextRunTime } from "../model/job.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
-import { desiredReplicas } from "../model/scale.ts";
+import { desiredReplicas, isRunSkipped } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { ClusterView, type UpToDateUntil } from "./cluster-view.ts";
@@ -219,7 +219,7 @@ type SlotSets = {
 
 function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): SlotSets {
   const { service, version, tasks } = snapshot;
-  const replicas = service.stopped === true ? 0 : desiredReplicas(service);
+  const replicas = service.stopped === true || isRunSkipped(service) ? 0 : desiredReplicas(service);
   if (replicas !== undefined) {
     const bySlot = Map.groupBy(tasks, ({ record }) => record.slot);
     const slots = Array.from({ length: replicas }, (_, index) => slotOf(index + 1, bySlot.get(index + 1) ?? []));
@@ -254,8 +254,8 @@ function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { cur
   pruneHistory(
     builder,
     surplusTasks.filter(({ hasEnded }) => hasEnded),
-    // A stopped service keeps its containers, so that their logs stay readable.
-    service.stopped === true ? Infinity : historyLimitWhileIdle(snapshot),
+    // A stopped or skipped service keeps its containers, so that their logs stay readable.
+    service.stopped === true || isRunSkipped(service) ? Infinity : historyLimitWhileIdle(snapshot),
   );
 }
 
@@ -271,6 +271,7 @@ function historyLimitWhileIdle({ service: { idleReplicas, mode, version }, versi
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
   if (service.stopped === true) return "its service was stopped";
+  if (isRunSkipped(service)) return "its service was rolled back";
   if (service.idleReplicas !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;
   const node = view.node(record.nodeId);

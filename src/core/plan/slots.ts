@@ -178,7 +178,8 @@ function refill(
   const { view } = builder;
   const lastEndedTask = ended.at(-1);
   const predecessor = lostTask ?? lastEndedTask;
-  const version = versionFor(builder.view, snapshot, predecessor);
+  const version = versionToRefill(view, snapshot, predecessor);
+  if (version === undefined) return;
   const failures = recentFailures(ended, version);
   if (lostTask === undefined && lastEndedTask !== undefined && failures.length > 0) {
     const { endedAtMs, createdAtMs } = lastEndedTask.record;
@@ -197,6 +198,19 @@ function refill(
       reasonToWait(view, terminating, snapshot.versionOf(version)?.spec.template) ??
       view.dependencyWaitReason(snapshot, version),
   });
+}
+
+/** A migration never falls back to an old version, which would change the data again. Its slot may stay empty. */
+function versionToRefill(
+  view: ClusterView,
+  snapshot: ServiceSnapshot,
+  predecessor: EvaluatedTask | undefined,
+): number | undefined {
+  const { service, rollout, taskSet } = snapshot;
+  const version = versionFor(view, snapshot, predecessor);
+  if (version === service.version) return version;
+  if (service.completedVersions?.includes(version) !== true && !view.mustComplete(service)) return version;
+  return taskSet !== undefined || (rollout !== undefined && isPausedByFailure(rollout)) ? undefined : service.version;
 }
 
 function refillReason(

@@ -1,6 +1,7 @@
 // Defines the steps of a plan as plain data, and converts them to record changes. A step carries its reason, and
 // converting it requires no further decisions. Pure.
 
+import { withSkipIfCompleted } from "../facts/completed-versions.ts";
 import { versionOutcomeChanges } from "../facts/rollouts.ts";
 import type { NodeId, TaskId, VolumeId } from "../model/ids.ts";
 import { assertNever } from "../model/invariant.ts";
@@ -172,7 +173,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "setWeight":
       return step.taskIds.flatMap((id) => editTask(state, id, (task) => ({ ...task, weight: step.weight })));
     case "rollback":
-      return [{ op: "put", kind: "service", record: rolledBackService(step) }];
+      return [{ op: "put", kind: "service", record: rolledBackService(step, state) }];
     case "markStable":
       return markVersionStable(versionKey(step.service.id, step.version), state);
     case "saveMoves": {
@@ -224,8 +225,15 @@ type TaskEditStep = Extract<
 type QuarantineStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
 /** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
-function rolledBackService({ service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>): Service {
-  const { rolloutRequest: _rolloutRequests, isPartialDeployment: _isPartial, ...rest } = service;
+function rolledBackService(
+  { service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>,
+  state: State,
+): Service {
+  const {
+    rolloutRequest: _rolloutRequests,
+    isPartialDeployment: _isPartial,
+    ...rest
+  } = withSkipIfCompleted(state, service, toVersion);
   return {
     ...rest,
     index: service.index + 1,

@@ -136,11 +136,9 @@ describe.each([
   test("does not let the update start by being rolled back, until a deployment asks for that pair", () => {
     const world = updated(FAILURE);
     world.command(rollbackService({ ref: "shop_migrate" }));
-    report(world, "migrate", SUCCESS);
     expect(world.progressOf("app")).toMatchObject(FAILED);
     world.deployStack([{ ...migration(1), ...changes }, app(2)]);
-    report(world, "migrate", SUCCESS);
-    expect(world.images("app")).toEqual(["app:2"]);
+    expect([world.images("migrate"), world.images("app")]).toEqual([[], ["app:2"]]);
   });
 
   test("that failed twice leaves the running version as the target of a rollback", () => {
@@ -152,13 +150,49 @@ describe.each([
     expect(problemOf(world, "app")).toBeUndefined();
   });
 
+  test.each([SUCCESS, FAILURE])("is not run again by the rollback of a version in the state $state", (result) => {
+    const world = updated(result);
+    world.command(rollbackStack("shop"));
+    expect([world.images("migrate"), world.images("app")]).toEqual([[], ["app:1"]]);
+    expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([SUCCEEDED, SUCCEEDED]);
+    expect(problemOf(world, "migrate")).toBeUndefined();
+    world.deployStack([{ ...migration(1), ...changes, labels: { team: "shop" } }, app(3)]);
+    expect([world.images("migrate"), world.images("app")]).toEqual([[], ["app:3"]]);
+    world.deployStack(release(2));
+    expect([world.images("migrate"), world.images("app")]).toEqual([["migrate:2"], ["app:3"]]);
+    report(world, "migrate", SUCCESS);
+    expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([SUCCEEDED, SUCCEEDED]);
+  });
+
+  test("is not run again by a rollback after its completed task has left the history", () => {
+    const world = updated(FAILURE);
+    for (let attempt = 0; attempt < 12; attempt++) {
+      world.deployStack(release(2));
+      report(world, "migrate", FAILURE);
+    }
+    world.command(rollbackStack("shop"));
+    expect(world.images("migrate")).toEqual([]);
+  });
+
+  test("is not run again while the deployment after a rollback waits for the database", () => {
+    const world = updated(SUCCESS);
+    world.command(rollbackStack("shop"));
+    world.broken.add("db:1");
+    const db = serviceOf("shop", "db", { image: "db:1" });
+    world.deployStack([db, { ...migration(2), ...changes, ...after("db", "service_healthy") }, app(2)]);
+    expect([world.images("migrate"), world.images("app")]).toEqual([[], ["app:1"]]);
+  });
+
   test.each<[string, (world: StackModel) => void]>([
     ["it completes", (world) => report(world, "migrate", SUCCESS)],
     ["it fails", (world) => report(world, "migrate", FAILURE)],
     ["the application fails", (world) => report(world, "app", { healthy: false })],
     ["a minute has passed", (world) => world.run(60_000)],
-  ])("delays the rollback of the stack until %s", (_, endWait) => {
-    const world = updated(SUCCESS);
+  ])("that has never completed delays the rollback of the stack until %s", (_, endWait) => {
+    const world = deployed(changes);
+    world.deployStack([{ ...migration(3), ...changes }, app(1)]);
+    world.deployStack(release(2));
+    report(world, "migrate", SUCCESS);
     world.command(rollbackStack("shop"));
     expect(world.images("app")).toEqual(["app:2"]);
     endWait(world);
@@ -175,13 +209,47 @@ describe.each([
   });
 });
 
-test("the automatic rollback of a migration does not start the new application", () => {
+test("the automatic rollback of a migration starts neither the old migration nor the new application", () => {
   const world = deployed();
   world.broken.add("migrate:2");
   world.deployStack([{ ...migration(2), update: { ...UPDATE, failureAction: "rollback" } }, app(2)]);
-  report(world, "migrate", SUCCESS);
-  expect(world.images("app")).toEqual(["app:1"]);
-  expect(world.progressOf("app")).toMatchObject(FAILED);
+  expect([world.images("migrate"), world.images("app")]).toEqual([[], ["app:1"]]);
+  expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([FAILED, FAILED]);
+  world.deployStack([migration(1), app(1)]);
+  expect(world.images("migrate")).toEqual([]);
+  expect([world.progressOf("migrate"), world.progressOf("app")]).toMatchObject([SUCCEEDED, SUCCEEDED]);
+});
+
+test("a restart runs the migration that a rollback has skipped", () => {
+  const world = deployed();
+  world.deployStack([migration(2), app(2)]);
+  world.command(rollbackStack("shop"));
+  expect(world.progressOf("migrate")).toMatchObject({ ...SUCCEEDED, result: "completed" });
+  world.command(restartService({ ref: "shop_migrate" }));
+  expect(world.images("migrate")).toEqual(["migrate:1"]);
+});
+
+test("a migration without attempts left is not replaced by its old version, and the next deployment runs it", () => {
+  const world = deployed();
+  const template = { ...migration(2).template, restart: { ...UNTIL_DONE, maxAttempts: 1 } };
+  const release = [{ ...migration(2), template }, app(2)];
+  world.deployStack(release, 4_000);
+  report(world, "migrate", { ...restarted(world, 1), ...FAILURE });
+  expect(world.images("migrate")).toEqual([]);
+  expect(problemOf(world, "migrate")).toBeDefined();
+  world.deployStack(release);
+  expect(world.images("migrate")).toEqual(["migrate:2"]);
+});
+
+test("the rollback of a database does not restart a completed migration", () => {
+  const world = new StackModel();
+  const dependsOn = [{ service: "shop_db", condition: "service_healthy", required: true, restart: true }] as const;
+  for (const image of ["db:1", "db:2"]) {
+    world.deployStack([serviceOf("shop", "db", { image }), { ...migration(1), dependsOn }, app(1)]);
+    report(world, "migrate", SUCCESS);
+  }
+  world.command(rollbackStack("shop"));
+  expect(world.images("migrate")).toEqual([]);
 });
 
 describe.each([

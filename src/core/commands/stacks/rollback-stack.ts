@@ -8,6 +8,7 @@ import { servicesAwaiting } from "../../facts/completion.ts";
 import { isPausedByFailure } from "../../facts/rollouts.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
+import { isRunSkipped } from "../../model/scale.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
@@ -37,12 +38,13 @@ export function rollbackStack(name: string): Command<DeployResult> {
       const current = currentVersion(state, service);
       warnings.push(...changedVolumeWarnings(current.spec, target.spec));
       checkVolumesExist(state, service, target.version);
-      reverted.push(applyRollback(state, changeSet, service, target.version, context));
+      const next = applyRollback(state, changeSet, service, target.version, context);
+      reverted.push(next);
       steps.push({
         kind: "update",
         subject: { kind: "service", name: service.name },
         description: joinDifferences([
-          `version ${service.version} → ${target.version}`,
+          `version ${service.version} → ${target.version}${isRunSkipped(next) ? " (it has completed, and does not run again)" : ""}`,
           ...describeDigestChange(current, target),
           ...describeSpecChange(current.spec, target.spec),
         ]),

@@ -10,6 +10,7 @@ import {
   type NextRunTime,
   type RunCause,
 } from "../../model/job.ts";
+import { isRunSkipped } from "../../model/scale.ts";
 import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
 
 /** Scheduled times are whole seconds. */
@@ -185,6 +186,10 @@ function startRun(
   const cancelsActiveRuns = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");
   if (cancelsActiveRuns)
     for (const run of activeRuns) finishRun(context, run, "cancelled", `run ${number} replaces it`);
+  if (cause === "deployed" && isRunSkipped(service)) {
+    const message = `version ${version.version} had already completed, and was not run again`;
+    return createRun(context, { cause, state: "succeeded", message, endedAtMs: view.nowMs }, changes);
+  }
   const [first] = blockingRunsOf(context);
   if (!cancelsActiveRuns && first !== undefined && spec.overlap === "forbid") {
     createRun(
