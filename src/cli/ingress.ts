@@ -141,7 +141,7 @@ The nodes keep the lines in their systemd journals (unit davit-ingress).`,
   },
   parameters: {
     aliases: ACCESS_LOG_ALIASES,
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("read", "SERVICE", "name, ID or start of the ID"),
     flags: ACCESS_LOG_FLAGS,
   },
   async func(flags, ref) {

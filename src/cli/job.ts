@@ -99,7 +99,7 @@ type RunFlags = { readonly detach: boolean; readonly timeout: number };
 const jobRun = buildCommand<RunFlags, [string], CliContext>({
   docs: { brief: "run a job now, and wait until it has ended" },
   parameters: {
-    positional: singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames),
+    positional: singleServiceArgument("change", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       detach: WAIT_FLAGS.detach,
       timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
@@ -117,7 +117,7 @@ const jobRun = buildCommand<RunFlags, [string], CliContext>({
 const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "list the runs of a job, newest first" },
   parameters: {
-    positional: singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames),
+    positional: singleServiceArgument("read", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
@@ -167,7 +167,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
   },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames),
+    positional: singleServiceArgument("read", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       ...LOG_FLAGS,
       run: {
@@ -190,7 +190,7 @@ function parseRunNumber(text: string): number {
   return Number(text);
 }
 
-const positional = singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames);
+const positional = singleServiceArgument("change", "JOB", "name, ID or start of the ID", completeJobNames);
 
 /** davit job cancel JOB [--run N] */
 const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?: number }, [string], CliContext>({

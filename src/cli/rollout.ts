@@ -65,7 +65,7 @@ function formatTimeUntil(timestamp: string, nowMs: number): string {
   return formatAge(new Date(nowMs).toISOString(), Date.parse(timestamp));
 }
 
-const positional = singleServiceArgument("SERVICE", "name, ID or start of the ID");
+const positional = singleServiceArgument("change", "SERVICE", "name, ID or start of the ID");
 
 /** davit rollout pause SERVICE */
 const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
@@ -125,7 +125,7 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
       "list the versions of a service: who deployed them, what changed, and how the rollout ended; '*' marks the versions that are running",
   },
   parameters: {
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("read", "SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {

@@ -6,7 +6,7 @@ import type { DavitClient } from "../client/types.ts";
 import type { UsageView } from "../contract/usage.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "./context.ts";
-import { SERVICE_PARSER } from "./project/short-names.ts";
+import { serviceParser } from "./project/short-names.ts";
 import { completeServiceNames } from "./refs.ts";
 import { LiveLines } from "./render/live.ts";
 import { missingNodeWarnings, USAGE_SORT_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
@@ -34,7 +34,7 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
           placeholder: "SERVICE",
           brief: "show only this service and its tasks (name or ID)",
           proposeCompletions: completeServiceNames,
-          ...SERVICE_PARSER,
+          ...serviceParser("read"),
           optional: true,
         },
       ],

@@ -65,6 +65,15 @@ test("no command of another project changes the stack, and the suggested name de
     "restart",
     "run db sh",
     "stack rollback",
+    "start",
+    "exec db psql",
+    "cp compose.yaml db:/",
+    "port-forward db 5432",
+    "scale web=3",
+    "service exec db.1 psql",
+    ...["update --force", "rollback", "restart", "maintenance on", "rm"].map((verb) => `service ${verb} web`),
+    ...["pause", "resume", "abort", "promote"].map((verb) => `rollout ${verb} web`),
+    ...["run", "cancel", "suspend", "resume"].map((verb) => `job ${verb} web`),
   ];
   for (const line of lines)
     expect({ line, ...(await davit("blog/docker", line)) }).toMatchObject({
@@ -80,6 +89,17 @@ test("no command of another project changes the stack, and the suggested name de
   expect(await davit("blog/docker", "deploy --dry-run")).toMatchObject(advice);
   await deploy("other/blog/docker", composeFile({ tag: "v2" }));
   expect((await davit("other/blog/docker", "deploy")).said).toContain("--name blog-2,");
+});
+
+test("another project can read the stack, and change it with the full name that the refusal gives", async () => {
+  const { deploy, davit } = await setUp();
+  await deploy("shop/docker");
+  await deploy("blog/docker", composeFile({ tag: "v2" }));
+  for (const line of ["exec web sh", "scale --detach web=3"])
+    expect((await davit("blog/docker", line)).said).toContain("write docker_web instead of web");
+  for (const line of ["ps", "service ps web", "rollout history web", "scale --detach docker_web=3"])
+    expect(await davit("blog/docker", line)).toMatchObject({ code: 0 });
+  expect((await davit("shop/docker", "scale --detach web=2")).code).toBe(0);
 });
 
 test("a confirmation or a name gives the stack to the other project", async () => {

@@ -11,6 +11,7 @@ import type { ExecStream } from "../../client/exec.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
+import { confirmFolderStack } from "./other-project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
 type OpenArchive = (direction: "download" | "upload", path: string) => Promise<ExecStream>;
@@ -41,6 +42,7 @@ export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [stri
       throw new DavitError("invalid_input", "exactly one of the two paths must be in a container", {
         hint: "write davit cp web:/app/log.txt . or davit cp ./file web:/app/",
       });
+    if (to !== undefined && !(await confirmFolderStack(this, flags, "copy into", [remote.service]))) return;
     const tasks = await findRunningTasks(this, await findService(this, flags, remote.service), flags.index);
     if (source === "-" && tasks.length > 1)
       throw new DavitError("invalid_input", "standard input can be copied into only one task", {

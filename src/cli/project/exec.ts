@@ -70,6 +70,7 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
   async func(flags, name = "", ...argv) {
     const query = toExecQuery(this, flags, name);
+    if (!(await confirmFolderStack(this, flags, "run a command in", [name]))) return;
     const [task] = await findRunningTasks(this, await findService(this, flags, name), flags.index);
     const client = await this.client();
     await attachUntilExit(this, await client.exec(task.id, { ...query, argv }), { ...flags, tty: query.tty });

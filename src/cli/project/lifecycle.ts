@@ -53,6 +53,7 @@ export const start = buildCommand<Flags, string[], CliContext>({
   docs: { brief: "start stopped, sleeping or exited services of this folder's stack" },
   parameters: PARAMETERS,
   async func(flags, ...names) {
+    if (!(await confirmFolderStack(this, flags, "start", names))) return;
     const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups, flags, async (before) => {

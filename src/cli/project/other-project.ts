@@ -39,6 +39,19 @@ type Conflict = {
   readonly hint: string;
 };
 
+type GuardFlags = ProjectFlags & { readonly dryRun?: boolean; readonly yes?: boolean; readonly volumes?: boolean };
+type Verb =
+  | "change"
+  | "remove"
+  | "start"
+  | "stop"
+  | "restart"
+  | "roll back"
+  | "run a container in"
+  | "run a command in"
+  | "copy into"
+  | "connect to";
+
 /** Leaves room for a number in the 24 characters of a function's name. */
 const MAX_SUGGESTED_CHARS = 20;
 
@@ -74,30 +87,53 @@ export async function confirmDeployment(
  */
 export async function confirmFolderStack(
   context: CliContext,
-  flags: ProjectFlags & { readonly dryRun?: boolean; readonly yes?: boolean; readonly volumes?: boolean },
-  verb: "remove" | "stop" | "restart" | "roll back" | "run a container in",
+  flags: GuardFlags,
+  verb: Verb,
   names: readonly string[] = [],
 ): Promise<boolean> {
+  const conflict = await findFolderConflict(context, flags, verb, names);
+  if (conflict === undefined) return true;
+  if (flags.dryRun === true) return warn(context, conflict);
+  if (flags.yes === true) throw refusal(conflict);
+  return await ask(context, conflict, `Really ${verb} ${conflict.stack}?`);
+}
+
+/** Like `confirmFolderStack`, but never asks, because the arguments of a command are resolved in parallel. */
+export async function checkShortName(context: CliContext, serviceKey: string): Promise<void> {
+  const conflict = await findFolderConflict(context, {}, "change", [serviceKey]);
+  if (conflict !== undefined) throw refusal(conflict);
+}
+
+async function findFolderConflict(
+  context: CliContext,
+  flags: GuardFlags,
+  verb: Verb,
+  names: readonly string[],
+): Promise<Conflict | undefined> {
   const folder = await findStackOfFolder(context, toComposeFlags(flags));
-  if (folder === undefined || (!folder.isNamedAfterFolder && flags.volumes !== true)) return true;
+  if (folder === undefined || (!folder.isNamedAfterFolder && flags.volumes !== true)) return undefined;
   const { name: stack, serviceKeys } = folder;
   const deployed = await readDeployedStack(await context.client(), stack);
-  const isShortName = (name: string): boolean =>
-    serviceKeys.includes(name) || deployed.services.includes(`${stack}_${name}`);
-  if (names.length > 0 && !names.some(isShortName)) return true;
+  const shortNames = names.filter(
+    (name) => serviceKeys.includes(name) || deployed.services.includes(`${stack}_${name}`),
+  );
+  if (names.length > 0 && shortNames.length === 0) return undefined;
   const relation = deployed.project && relationOf(deployed.project, folder.project);
   // These commands often run with other variables or files than the deployment. So a difference in the file alone stops
   // only a removal.
-  if (verb !== "remove" && relation !== "other" && relation !== "elsewhere") return true;
+  if (verb !== "remove" && relation !== "other" && relation !== "elsewhere") return undefined;
   const spec = await loadAllProfiles(context, flags);
   const difference = findProjectDifference(deployed, folder, spec && outlineOf(spec));
   if (difference === undefined || (difference === "rewritten" && !(flags.volumes === true && deployed.hasData)))
-    return true;
-  const remedy = difference === "rewritten" ? `run davit stack rm --volumes ${stack}` : `add --project-name ${stack}`;
-  const conflict = { stack, verb, reason: describe(difference, deployed), hint: `if you mean that stack, ${remedy}` };
-  if (flags.dryRun === true) return warn(context, conflict);
-  if (flags.yes === true) throw refusal(conflict);
-  return await ask(context, conflict, `Really ${verb} ${stack}?`);
+    return undefined;
+  const remedy = difference === "rewritten" ? `run davit stack rm --volumes ${stack}` : howToName(stack, shortNames);
+  return { stack, verb, reason: describe(difference, deployed), hint: `if you mean that stack, ${remedy}` };
+}
+
+/** Prefers full names: some commands lack --project-name, and `exec` passes a flag at the end to the container. */
+function howToName(stack: string, shortNames: readonly string[]): string {
+  if (shortNames.length === 0) return `add --project-name ${stack}`;
+  return `write ${shortNames.map((name) => `${stack}_${name}`).join(" ")} instead of ${shortNames.join(" ")}`;
 }
 
 async function readDeployedStack(client: DavitClient, stack: string): Promise<DeployedStack> {

@@ -15,6 +15,7 @@ import {
   type ProjectFlags,
   completeProjectServiceNames,
 } from "./project.ts";
+import { confirmFolderStack } from "./other-project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
 type Flags = ProjectFlags & { readonly index?: number; readonly address: string };
@@ -50,6 +51,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
   },
   async func(flags, name = "", ...portTexts) {
     const pairs = portTexts.map(parsePortPair);
+    if (!(await confirmFolderStack(this, flags, "connect to", [name]))) return;
     const service = await findService(this, flags, name);
     const client = await this.client();
     // Each connection looks for a task again, so that forwarding continues after an update.

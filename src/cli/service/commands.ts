@@ -19,7 +19,7 @@ import {
 } from "../context.ts";
 import { warnOfUnmountedVolumes } from "../stack/unmounted-volumes.ts";
 import { parseVariables } from "../labels.ts";
-import { variadicServiceArgument, singleServiceArgument, SERVICE_PARSER, toFullName } from "../project/short-names.ts";
+import { variadicServiceArgument, singleServiceArgument, serviceParser, toFullName } from "../project/short-names.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
@@ -105,7 +105,7 @@ function formatPort({ hostIp, published: { from, to }, target, protocol }: Servi
 const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }, string[], CliContext>({
   docs: { brief: "list the tasks of services" },
   parameters: {
-    positional: variadicServiceArgument("SERVICE", "names or IDs"),
+    positional: variadicServiceArgument("read", "SERVICE", "names or IDs"),
     flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
   },
   async func({ all, json }, ...refs) {
@@ -120,7 +120,7 @@ const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }
 const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show a service as JSON, with its specification, versions and tasks" },
   parameters: {
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("read", "SERVICE", "name, ID or start of the ID"),
     flags: { json: ALWAYS_JSON_FLAG },
   },
   async func(_flags, ref) {
@@ -142,7 +142,9 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
   },
   async func(flags, ...scaleArgs) {
     const targets = await Promise.all(
-      scaleArgs.map(parseScaleArgument).map(async (target) => ({ ...target, ref: await toFullName(this, target.ref) })),
+      scaleArgs
+        .map(parseScaleArgument)
+        .map(async (target) => ({ ...target, ref: await toFullName(this, "change", target.ref) })),
     );
     const duplicate = targets.find(({ ref }, index) => targets.findIndex((other) => other.ref === ref) !== index);
     if (duplicate !== undefined)
@@ -188,7 +190,7 @@ type UpdateFlags = WaitFlags & {
 const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   docs: { brief: "change a service's image or environment, or replace its tasks" },
   parameters: {
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
       force: { kind: "boolean", brief: "replace the tasks even if nothing has changed", default: false },
@@ -242,7 +244,7 @@ type RollbackFlags = WaitFlags & { readonly to?: number };
 const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
   docs: { brief: "return to the previous version, or to an earlier one" },
   parameters: {
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
       to: {
@@ -281,7 +283,10 @@ function parseVersion(text: string): number {
 /** davit service restart SERVICE: replaces all tasks with new ones of the same version, following the update policy. */
 const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
   docs: { brief: "replace a service's tasks one after the other, following its update_config" },
-  parameters: { positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"), flags: WAIT_FLAGS },
+  parameters: {
+    positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
+    flags: WAIT_FLAGS,
+  },
   async func(flags, ref) {
     const client = await this.client();
     printTargetCluster(this);
@@ -302,7 +307,7 @@ const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliCon
       "Shows where the scheduler would place the service's waiting task, or one more task if none is waiting. Eligible nodes are listed first, with the best node at the top. Each node has several scores, in order of importance. Lower is better.",
   },
   parameters: {
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("read", "SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
@@ -355,7 +360,7 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
       parameters: [
         { parse: parseOnOff, placeholder: "on|off", brief: "on or off", proposeCompletions: () => ["on", "off"] },
         {
-          ...SERVICE_PARSER,
+          ...serviceParser("change"),
           placeholder: "SERVICE",
           brief: "name, ID or start of the ID",
           proposeCompletions: completeServiceNames,
@@ -391,7 +396,7 @@ type RmFlags = Omit<WaitFlags, "waitMonitor">;
 const serviceRm = buildCommand<RmFlags, string[], CliContext>({
   docs: { brief: "remove services; their volumes stay" },
   parameters: {
-    positional: variadicServiceArgument("SERVICE", "names or IDs"),
+    positional: variadicServiceArgument("change", "SERVICE", "names or IDs"),
     flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
   },
   async func(flags, ...refs) {

@@ -44,7 +44,7 @@ export const serviceExec = buildCommand<Flags, string[], CliContext>({
 async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[]): Promise<void> {
   const { tty, interactive, user, workdir } = flags;
   if (tty) requireTerminal(this, ref);
-  const fullRef = await toFullName(this, ref);
+  const fullRef = await toFullName(this, "change", ref);
   const client = await this.client();
   const task = await findRunningTask(client, fullRef);
   const { columns: cols, rows } = this.terminal.size();

@@ -17,7 +17,7 @@ export const serviceLogs = buildCommand<LogFlags, [string], CliContext>({
   },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: singleServiceArgument("SERVICE|TASK", "name, ID or start of the ID"),
+    positional: singleServiceArgument("read", "SERVICE|TASK", "name, ID or start of the ID"),
     flags: LOG_FLAGS,
   },
   func: showLogs,

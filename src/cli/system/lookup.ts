@@ -14,7 +14,7 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
       "Shows the address of a service, and which of its tasks get new connections. The column TRAFFIC says yes if the task gets new connections, waiting if it is not ready or its node is lost, and no if it is stopping. If no task is ready, connections go to the tasks that were ready when their node was lost.",
   },
   parameters: {
-    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("read", "SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
