@@ -130,6 +130,18 @@ test("server code, its modules and the entry file are left out of the assets wit
   expect(collect(root, "a.ts", { assets: root, paths }).files).toHaveLength(4);
 });
 
+test("a browser's script beside a handler can be published alone, and no hint leads to a refused flag", async () => {
+  const { deploy, spec } = await cluster({ "index.html": "", "api/hello.js": HELLO, "api/client.js": "" });
+  expect(await deploy(".", "--files", "api/client.js")).toMatch(/^0: .*left out of the static files: api\/hello.js\n/s);
+  expect(await deploy(".", "--files", "index.html")).toMatch(/^2: .*Move it out/s);
+  expect(await deploy(".", "--files", "none", "--files", "api/client.js")).toContain("leave out --files none");
+  expect(await deploy(".", "--files", "none")).toContain("files that come along: the folder, except");
+  // Deployed functions have this name in their specification.
+  expect((await spec()).template.container.mounts).toContainEqual(
+    expect.objectContaining({ name: "the whole folder" }),
+  );
+});
+
 test("a local database is sent only if the user names it, and the folder data is left out if the function has data", () => {
   const root = project({
     "a.ts": 'new Database("notes.db"); Bun.file("data/a.json")',

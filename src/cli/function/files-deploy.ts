@@ -1,7 +1,7 @@
 // Loads a function for `davit function deploy`, and compares its files and data with those of the deployed version.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { FILES_FOLDER, functionHas } from "../../core/model/function-files.ts";
+import { FILES_FOLDER, functionHas, WHOLE_FOLDER } from "../../core/model/function-files.ts";
 import { functionStackName } from "../../core/model/function.ts";
 import type { ContainerSpec, StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
@@ -51,5 +51,6 @@ async function findDeployedContainer(context: CliContext, name: string): Promise
 
 function filesOf({ services }: StackSpec): string | undefined {
   const mount = services[0]?.template.container.mounts.find(({ target }) => target === FILES_FOLDER);
-  return mount?.kind === "folder" ? mount.name : undefined;
+  if (mount?.kind !== "folder") return undefined;
+  return mount.name === WHOLE_FOLDER ? "the folder, except private files and any that a warning names" : mount.name;
 }

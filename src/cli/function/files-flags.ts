@@ -55,7 +55,9 @@ export const FILE_FLAG_BY_KEY = {
 /** Returns the keys for `x-davit.function`. Throws `invalid_input`. */
 export function functionFileKeys({ files = ["auto"], assets, fallback, data }: FileFlags): object {
   if (files.includes("none") && files.length > 1)
-    throw new DavitError("invalid_input", "--files none cannot be combined with other --files");
+    throw new DavitError("invalid_input", "--files none cannot be combined with other --files", {
+      hint: "to send the paths that you name, leave out --files none",
+    });
   return {
     files: files.length === 0 ? undefined : !files.includes("none") && files.filter((path) => path !== "auto"),
     assets: (assets ?? fallback) === undefined ? undefined : { folder: assets, fallback },

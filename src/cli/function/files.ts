@@ -57,7 +57,7 @@ export function collectFiles(project: Project, request: FileRequest): CollectedF
     if (request.findsFiles) addReferencedFiles(collector, project);
     const packages = unbundled && listPackageFiles(unbundled.packages, project.root);
     for (const path of unbundled?.sources ?? []) collector.addFound(path);
-    if (assets !== undefined) collector.excludeServerCode(assets, project.sources[0], request);
+    if (assets !== undefined) collector.excludeServerCode(assets, project, request);
     if (unbundled === undefined || packages === undefined) return collector.result(assets);
     const { files, architectures } = packages;
     collector.addPackages(files);
@@ -139,10 +139,10 @@ class Collector {
   }
 
   /**
-   * Throws if the assets contain server code that the user has not listed. If the user wants only the assets, it leaves
-   * that code out instead. `entryFile` is the function's own code.
+   * Throws if the assets contain server code that the user has not listed. If the user wants only the assets, or has
+   * chosen which of these files to publish, it leaves the rest out instead.
    */
-  excludeServerCode(assets: string, entryFile: string | undefined, { paths, findsFiles }: FileRequest): void {
+  excludeServerCode(assets: string, { sources, unbundled }: Project, { paths, findsFiles }: FileRequest): void {
     const files = [...this.#entries.values()].flatMap((entry) =>
       entry.kind === "file" && folderContains(assets, entry.path)
         ? { entry, path: relative(assets, entry.path), readText: () => new TextDecoder().decode(entry.read()) }
@@ -150,15 +150,21 @@ class Collector {
     );
     const serverCode = findServerCode(files);
     const listed = paths.map((path) => this.#targetOf(withRealFolder(path)));
-    const unlisted = files
-      .filter((file) => serverCode.has(file) || file.entry.source === entryFile)
-      .filter(({ entry }) => !listed.some((path) => folderContains(path, entry.path)));
+    const found = files.filter((file) => serverCode.has(file) || file.entry.source === sources[0]);
+    const unlisted = found.filter(({ entry }) => !listed.some((path) => folderContains(path, entry.path)));
     if (unlisted.length === 0) return;
     const names = formatPathList(unlisted.map(({ path }) => path));
-    if (findsFiles)
+    // A function that is not bundled whole may need these files to run.
+    const isBundled = unbundled === undefined;
+    if (findsFiles && !(isBundled && unlisted.length < found.length)) {
+      const remedy =
+        isBundled && paths.length === 0
+          ? "To send only the other static files, add --files none (in a Compose file, files: false)"
+          : "Move it out of the folder of static files, or name another folder with --assets";
       throw new Error(
-        `every visitor could read the server code in ${names}. To send only the other static files, add --files none (in a Compose file, files: false). To publish a file as text, name it with --files`,
+        `every visitor could read the server code in ${names}. ${remedy}. To publish a file as text, name it with --files instead`,
       );
+    }
     for (const { entry } of unlisted) this.#entries.delete(entry.path);
     this.#warnings.add(`server code is left out of the static files: ${names}`);
   }

@@ -3,7 +3,7 @@
 // are static files that are served without calling the function. Pure except for reading files.
 
 import { posix } from "node:path";
-import { FILE_VARIABLES, FILES_FOLDER } from "../../core/model/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, WHOLE_FOLDER } from "../../core/model/function-files.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import type { LocalEntry } from "../../core/model/stored-folder.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
@@ -117,7 +117,7 @@ export function withFiles(
   };
   const mount = {
     kind: "folder",
-    name: formatPathList(names).replace(/^\.$/, "the whole folder"),
+    name: formatPathList(names).replace(/^\.$/, WHOLE_FOLDER),
     target: FILES_FOLDER,
     ...contents,
   } as const;

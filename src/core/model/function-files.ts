@@ -4,6 +4,8 @@ import { isServerlessFunction, RUNTIME_PATH, RUNTIME_SUBCOMMAND } from "./functi
 
 /** The path in the container of the files that are deployed with the function's code. */
 export const FILES_FOLDER = "/function-files";
+/** The mount's name if the project's folder itself is sent. It is in deployed specifications, so it must not change. */
+export const WHOLE_FOLDER = "the whole folder";
 /** The path of the data volume in the container. */
 export const DATA_FOLDER = "/data";
 /** The name of the link from the function's working directory to its data volume. */
