@@ -89,7 +89,7 @@ async function targetOf(
   switch (address.kind) {
     case "socket":
       if (isAccessDenied(address.path)) throw accessDeniedError(address.path);
-      return { kind: "socket", socketPath: address.path };
+      return socketTarget(address.path);
     case "url":
       return { kind: "url", url: address.url, token: requireToken(address.url, env, savedToken) };
     case "relay": {
@@ -108,6 +108,12 @@ async function targetOf(
       return { kind: "dial", dial, displayAddress: `ssh://${address.target}` };
     }
   }
+}
+
+/** Beside an installed coordinator, no hint may name `davit up`, which would start a new, empty cluster. */
+export function socketTarget(socketPath: string): Extract<ClientTarget, { kind: "socket" }> {
+  const startHint = "start the coordinator: sudo systemctl start davit";
+  return { kind: "socket", socketPath, ...(socketPath === INSTALLED_SOCKET && { startHint }) };
 }
 
 /** Whether requests to this address need a token. */
@@ -180,6 +186,7 @@ function sshDialer(target: string, connect: () => Promise<SshLink>): () => Promi
 export function withSshHint(error: unknown, target: string): unknown {
   if (!(error instanceof DavitError) || error.kind !== "host_key_unknown") return error;
   return new DavitError(error.code, error.message, {
+    kind: error.kind,
     hint: `run \`ssh ${target}\` once: it shows the key, asks you, and adds it to ~/.ssh/known_hosts. Without a terminal, add the output of ssh-keyscan to that file`,
     cause: error,
   });

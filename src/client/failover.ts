@@ -114,9 +114,13 @@ async function findBestTransport(transports: readonly Transport[], { pause }: Fa
   } catch (cause) {
     const transport = transports.find((each) => withoutNodes.has(each));
     if (transport !== undefined) return { transport };
+    const errors: readonly unknown[] = (cause as AggregateError).errors;
+    const keyError = errors
+      .filter((error) => error instanceof DavitError)
+      .find(({ kind }) => kind === "host_key_changed" || kind === "host_key_unknown");
     throw new DavitError("unavailable", "no coordinator answers at any of the addresses", {
-      details: (cause as AggregateError).errors.map((error: unknown) => ({ message: reasonOf(error) })),
-      hint: "check the addresses, and that davit.service runs on these machines",
+      details: errors.map((error) => ({ message: reasonOf(error) })),
+      hint: keyError?.hint ?? "check the addresses, and that davit.service runs on these machines",
     });
   } finally {
     abort.abort();

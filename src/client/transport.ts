@@ -13,7 +13,12 @@ import { errorFromResponse, NoAnswerError } from "./response-errors.ts";
  * pipe.
  */
 export type ClientTarget =
-  | { readonly kind: "socket"; readonly socketPath: string }
+  | {
+      readonly kind: "socket";
+      readonly socketPath: string;
+      /** The hint if nothing answers, where the caller knows how this coordinator is started. */
+      readonly startHint?: string;
+    }
   | { readonly kind: "url"; readonly url: string; readonly token: string }
   | {
       readonly kind: "dial";
@@ -329,9 +334,9 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
       ? "check the address, and that the coordinator runs there (davit up --listen)"
       : addressOf(target).startsWith("ssh+token://")
         ? "try again, and ask an admin whether the coordinator runs, and whether davit relay needs --to"
-        : "start the coordinator: davit up, or systemctl start davit if it is installed as a service (journalctl -u davit shows why it stops); if it runs on another machine, set DAVIT_HOST";
+        : "start the coordinator: sudo systemctl start davit if it is installed as a service, or else davit up; if it runs on another machine, set DAVIT_HOST";
   return new NoAnswerError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
-    hint: hint ?? defaultHint,
+    hint: hint ?? (target.kind === "socket" ? target.startHint : undefined) ?? defaultHint,
   });
 }
 

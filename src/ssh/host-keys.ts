@@ -3,7 +3,13 @@
 import { createHash } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
 import { assertNever } from "../core/model/invariant.ts";
-import { verifyHostKey, formatKnownHostsLine, knownKeyTypes, parseKnownHosts } from "./config/known-hosts.ts";
+import {
+  verifyHostKey,
+  formatKnownHostsLine,
+  knownKeyTypes,
+  parseKnownHosts,
+  removeKeyCommand,
+} from "./config/known-hosts.ts";
 import { type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
 
 /** Returns the "SHA256:…" fingerprint of a key blob, as `ssh-keygen -l` prints it. */
@@ -81,7 +87,7 @@ function changedKeyError(target: SshTarget, expected: readonly string[], present
     `cannot connect to ${formatTarget(target)}: the host key changed: expected ${expected.join(" or ")}, got ${presented}`,
     {
       kind: "host_key_changed",
-      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key from your known_hosts (ssh-keygen -R), then run the command again",
+      hint: `the host was installed again, or another host answers at this address. If you know why, remove the old key from your known_hosts (${removeKeyCommand(target)}), then run the command again`,
     },
   );
 }

@@ -40,7 +40,7 @@ describe("client transports", () => {
     await expect(nobody("GET /v1/version")).rejects.toMatchObject({
       code: "unavailable",
       message: expect.stringContaining("does not answer at /tmp/davit-nobody/davit.sock") as string,
-      hint: "start the coordinator: davit up, or systemctl start davit if it is installed as a service (journalctl -u davit shows why it stops); if it runs on another machine, set DAVIT_HOST",
+      hint: "start the coordinator: sudo systemctl start davit if it is installed as a service, or else davit up; if it runs on another machine, set DAVIT_HOST",
     });
     const refusing = createClient({
       kind: "dial",

@@ -1,10 +1,10 @@
 // Runs the remedies for the problems of nodes and of the standby. That includes the replacement of a dead host with
 // `davit node add`, and the cases in which it must refuse. The primary coordinator is on n1.
 
-import { mkdtempSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { addNode } from "../../src/core/commands/add-node.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -98,6 +98,18 @@ describe("the replacement of a dead host", () => {
     },
   );
 
+  test.each([
+    ["10.0.0.12", true],
+    ["10.0.0.13", false],
+  ])("with an old key of %s in the user's known_hosts, davit says how to remove it: %s", async (host, isNamed) => {
+    const home = mkdtempSync(join(tmpdir(), "davit-home-"));
+    onTestFinished(() => rmSync(home, { recursive: true }));
+    mkdirSync(join(home, ".ssh"));
+    writeFileSync(join(home, ".ssh/known_hosts"), `${host} ${createKeyPair("old").publicKey}\n`);
+    const said = await paste(await serveDeadStandby(), `davit ${REPLACE_N2}`, { ...AGREES, env: { HOME: home } });
+    expect(said.includes("ssh-keygen -R 10.0.0.12")).toBe(isNamed);
+  });
+
   test("a failed join changes nothing, and after a failed installation of the standby the same command continues", async () => {
     const serving = await serveDeadStandby();
     const { backend } = serving;
@@ -107,7 +119,9 @@ describe("the replacement of a dead host", () => {
     expect([model.state.node.has(N2), pair.row?.standby]).toEqual([true, N2]);
     const success = pair.hostResult;
     [backend.joinFails, pair.hostResult] = [undefined, { exitCode: 1, stdout: "", stderr: "the disk is full" }];
-    await runFailing(serving, REPLACE_N2);
+    expect((await runFailing(serving, REPLACE_N2)).stderr).toMatch(
+      /n2 was replaced, but.*the disk is full.*hint: to continue: davit standby add n2\n/s,
+    );
     expect((await problemOf(serving, "coordinator_unprotected")).remedy).toContain("davit standby add n2");
     pair.hostResult = success;
     expect(await paste(serving, `davit ${REPLACE_N2}`, { env })).toContain("protected: any one machine may fail");

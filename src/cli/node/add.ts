@@ -19,6 +19,7 @@ import {
   findReplacedNode,
   hasAddress,
   keyOfNewHost,
+  oldKeyWarning,
   printConsequences,
   restoreProtection,
   withoutHostKeys,
@@ -192,7 +193,10 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
       const failedSteps: JoinProgress[] = [];
       try {
         const node = await attemptJoin(job, request, (progress) => reportStep(job, target, progress, failedSteps));
-        if (request.replaces !== undefined) job.replacedNames.add(node.name);
+        if (request.replaces === undefined) return node;
+        job.replacedNames.add(node.name);
+        const warning = oldKeyWarning(node, access);
+        if (warning !== undefined) printer.printLine(warning);
         return node;
       } catch (error) {
         const retryRequest = signal.aborted ? undefined : await promptForRetry(job, target, request, lockedKeys, error);

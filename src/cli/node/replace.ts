@@ -5,7 +5,8 @@ import type { JoinRequest, NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
-import { knownHostLinesFor, parseKnownHosts } from "../../ssh/config/known-hosts.ts";
+import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "../../ssh/config/known-hosts.ts";
+import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { installStandby, readStandby, waitUntilSettled } from "../standby/settle.ts";
 import { findIdleData, namesOf } from "./bound-volumes.ts";
@@ -99,6 +100,19 @@ export async function printConsequences(context: CliContext, old: NodeView, requ
   for (const line of lines) if (line !== false) printInfo(context, line);
 }
 
+/** Returns a warning if the user's known_hosts has keys for the node's address, but not the node's key. */
+export function oldKeyWarning(
+  node: NodeView,
+  access: Pick<JoinRequest, "host" | "port" | "knownHosts">,
+): string | undefined {
+  const fingerprints = knownHostLinesFor(access.knownHosts.join("\n"), access)
+    .flatMap(parseKnownHosts)
+    .filter(({ marker }) => marker === undefined)
+    .map(({ keyType, key }) => fingerprintOfKeyLine(`${keyType} ${key}`));
+  if (fingerprints.length === 0 || fingerprints.includes(node.hostKeyFingerprint)) return undefined;
+  return `warning: your known_hosts has an old key for ${node.name}, so ssh and DAVIT_HOST=ssh://… refuse the new host. Remove the key, then log in once with ssh: ${removeKeyCommand(access)}`;
+}
+
 /**
  * Installs the standby if one of these nodes has replaced the standby's host, also in an earlier run. After a
  * replacement, waits until the cluster is protected.
@@ -111,7 +125,22 @@ export async function restoreProtection(
   const view = await readStandby(context);
   const { node, isReplaced = false } = view?.lostStandby ?? {};
   const standby = isReplaced ? joinedNodes.find(({ name }) => name === node) : undefined;
-  if (standby !== undefined) await installStandby(context, { node: standby.name }, printInfo);
+  if (standby !== undefined) await reinstallStandby(context, standby.name);
   else if (hasReplaced && view?.isPaired === true)
     await waitUntilSettled(context, "the choice of a witness", () => true, printInfo);
+}
+
+async function reinstallStandby(context: CliContext, node: string): Promise<void> {
+  try {
+    await installStandby(context, { node }, printInfo);
+  } catch (error) {
+    if (!(error instanceof DavitError)) throw error;
+    const { code, kind, message, hint, details } = error;
+    throw new DavitError(code, `${node} was replaced, but its standby is not ready`, {
+      kind,
+      details: [{ message, ...(hint !== undefined && { hint }) }, ...details],
+      hint: `to continue: davit standby add ${node}`,
+      cause: error,
+    });
+  }
 }

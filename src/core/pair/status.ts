@@ -59,6 +59,7 @@ export type PairStatus = {
 
 type NodeNames = { readonly other: string; readonly witness: string };
 
+const START_COMMAND = "sudo systemctl start davit";
 const TAKEOVER_COMMAND = "sudo davit takeover";
 const LOSSY_TAKEOVER_ADVICE = "take over on this machine, which loses the newer changes";
 
@@ -85,11 +86,11 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
     own_disk: () => ["this member cannot write to its disk. Free some space, or check the disk"],
     no_copy: () => ["this standby is waiting for its first copy of the data"],
     not_paired: ({ other }) => [
-      `${other} does not answer, and may have newer data. Start it. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
+      `${other} does not answer, and may have newer data. Start it: run ${START_COMMAND} on ${other}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
       TAKEOVER_COMMAND,
     ],
     vote_on_primary: ({ other }) => [
-      `${other} does not answer, and there is no witness. Start it. If it is off, take over on this machine`,
+      `${other} does not answer, and there is no witness. Start it: run ${START_COMMAND} on ${other}. If it is off, take over on this machine`,
       TAKEOVER_COMMAND,
     ],
     vote_unreachable: ({ other, witness }) => [
@@ -97,14 +98,14 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
       TAKEOVER_COMMAND,
     ],
     vote_refused: ({ other, witness }) => [
-      `${other} does not answer, and the witness ${witness} refuses the vote, so ${other} may have continued alone. Start it. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
+      `${other} does not answer, and the witness ${witness} refuses the vote, so ${other} may have continued alone. Start it: run ${START_COMMAND} on ${other}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
       TAKEOVER_COMMAND,
     ],
     primary_unreachable: ({ other, witness }) => [
       `${other} works as the primary and is connected to ${witness}, but this machine does not reach it. Repair the connection between the two. Until then, send commands to ${other}. If this machine was removed with davit standby rm, run systemctl disable --now davit here`,
     ],
     replaced: ({ other }) => [
-      `${other} has continued alone, and does not answer. Start it. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
+      `${other} has continued alone, and does not answer. Start it: run ${START_COMMAND} on ${other}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
       TAKEOVER_COMMAND,
     ],
     behind: ({ other }) => [
@@ -129,4 +130,23 @@ export function describeProblem({ kind, detail }: PairProblemCause, names: NodeN
   const [text, command] = PROBLEMS[kind](names);
   const message = detail === undefined ? text : `${text} (last error: ${detail})`;
   return { kind, message, ...(command === undefined ? {} : { command }) };
+}
+
+const ENDS_WHEN_OTHER_STARTS: ReadonlySet<string> = new Set<PairProblemKind>([
+  "not_paired",
+  "vote_on_primary",
+  "vote_unreachable",
+  "vote_refused",
+  "replaced",
+]);
+
+/** Says what to run on which member. A takeover can lose changes, so starting the other member comes first. */
+export function waitingHint(
+  { kind, command }: { readonly kind: string; readonly command?: string | undefined },
+  self: string,
+  other: string,
+): string | undefined {
+  if (command === undefined) return undefined;
+  if (!ENDS_WHEN_OTHER_STARTS.has(kind)) return `on ${kind === "behind" ? other : self}: ${command}`;
+  return `on ${other}: ${START_COMMAND}. Only if ${other} cannot be started, on ${self}: ${command}`;
 }

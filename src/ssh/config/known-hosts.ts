@@ -4,6 +4,7 @@
 
 import { createHmac } from "node:crypto";
 import type { SshAddress } from "../../core/model/records.ts";
+import { quoteWord } from "../../core/model/shell-word.ts";
 import { matchesPatterns } from "./patterns.ts";
 
 export type KnownHost = {
@@ -59,6 +60,11 @@ export function aliasLinesFor(text: string, alias: string, address: SshAddress):
 /** Formats a known_hosts line. `hostKey` has the form "type base64". */
 export function formatKnownHostsLine(address: SshAddress, hostKey: string): string {
   return `${formatHost(address)} ${hostKey}`;
+}
+
+/** Returns the command that removes the keys of an address from the user's known_hosts. */
+export function removeKeyCommand(address: SshAddress): string {
+  return `ssh-keygen -R ${quoteWord(formatHost(address))}`;
 }
 
 /** Returns the known key types for an address, in file order. The handshake must request one of them. */

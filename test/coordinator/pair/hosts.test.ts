@@ -62,7 +62,15 @@ test("messages between primary and standby arrive whole and in order, and closin
 
 describe("forwarding", () => {
   const problem = { kind: "vote_on_primary", message: "n1 does not answer", command: "sudo davit takeover" };
-  const VIEW: StandbyView = { state: "waiting", isPaired: true, problem, unreachedByStandby: [] };
+  const VIEW: StandbyView = {
+    state: "waiting",
+    isPaired: true,
+    problem,
+    unreachedByStandby: [],
+    primary: "n1",
+    standby: "n2",
+    answeredBy: "n2",
+  };
 
   /** The primary's API answers with the audience for which it listens, and never answers /hang. */
   async function startStandby() {
@@ -111,7 +119,7 @@ describe("forwarding", () => {
     expect(await (await asOwner("/v1/standby")).json()).toEqual(VIEW);
     expect(await (await asOwner("/v1/health")).json()).toMatchObject({
       status: 503,
-      hint: expect.stringMatching(/^on .+: sudo davit takeover$/),
+      hint: expect.stringMatching(/^on n1: sudo systemctl start davit\b.* on n2: sudo davit takeover$/),
     });
     const refused = await overTcp("/v1/standby");
     expect([refused.status, (await refused.text()).includes("n1")]).toEqual([503, false]);

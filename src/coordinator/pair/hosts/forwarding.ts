@@ -11,6 +11,7 @@ import { isLoopback } from "../../../api/host-check.ts";
 import type { StandbyView } from "../../../contract/standby.ts";
 import { DavitError, reasonOf } from "../../../core/model/errors.ts";
 import { Tunnel } from "../../../core/protocol/tunnel.ts";
+import { waitingHint } from "../../../core/pair/status.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import {
   type RequestOrigin,
@@ -123,7 +124,8 @@ function refuse({ view, clock }: ForwarderInput, socket: Socket, origin: Request
       return send(socket, 200, "application/json", { ...current, state: "waiting", problem });
     // The problem's texts may say "this machine", but the client may be on another one. So name the standby's node.
     const self = current.answeredBy ?? "the standby";
-    const hint = problem.command === undefined ? undefined : `on ${self}: ${problem.command}`;
+    const other = (self === current.primary ? current.standby : current.primary) ?? "the other member";
+    const hint = waitingHint(problem, self, other);
     return respondUnavailable(socket, `no primary coordinator answers. ${self} says: ${problem.message}`, hint);
   });
   socket.resume();
