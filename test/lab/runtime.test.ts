@@ -148,6 +148,8 @@ describe("Compose keys inside the container", () => {
 });
 
 describe("options that a node's Docker engine does not support", () => {
+  // Only n1 has Docker 20.10, whose refusals these are.
+  const deploy = { placement: { constraints: ["node.hostname == n1"] } };
   // Each deploy waits until its timeout, so they wait together.
   test.concurrent.each([
     [
@@ -168,7 +170,11 @@ describe("options that a node's Docker engine does not support", () => {
     "when Docker cannot apply an option (%s), the task's attempt fails with the reason and the deploy exits with an error",
     async (option, keys, words) => {
       const shop = new LabStack(cluster, `lacks-${option.replaceAll(/[^a-z]/g, "-")}`);
-      const result = await shop.deploy({ web: { image: shop.image("v1"), ...keys } }, ["--timeout", "8s"], ["data"]);
+      const result = await shop.deploy(
+        { web: { image: shop.image("v1"), deploy, ...keys } },
+        ["--timeout", "8s"],
+        ["data"],
+      );
       expect(result.exitCode).not.toBe(0);
       await shop.untilReason("web", words);
       await shop.remove();
