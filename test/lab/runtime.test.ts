@@ -149,7 +149,7 @@ describe("Compose keys inside the container", () => {
 
 describe("options that a node's Docker engine does not support", () => {
   // Only n1 has Docker 20.10, whose refusals these are.
-  const deploy = { placement: { constraints: ["node.hostname == n1"] } };
+  const onN1 = { placement: { constraints: ["node.hostname == n1"] } };
   // Each deploy waits until its timeout, so they wait together.
   test.concurrent.each([
     [
@@ -171,7 +171,7 @@ describe("options that a node's Docker engine does not support", () => {
     async (option, keys, words) => {
       const shop = new LabStack(cluster, `lacks-${option.replaceAll(/[^a-z]/g, "-")}`);
       const result = await shop.deploy(
-        { web: { image: shop.image("v1"), deploy, ...keys } },
+        { web: { image: shop.image("v1"), deploy: onN1, ...keys } },
         ["--timeout", "8s"],
         ["data"],
       );
