@@ -188,7 +188,8 @@ function startRun(
     for (const run of activeRuns) finishRun(context, run, "cancelled", `run ${number} replaces it`);
   if (cause === "deployed" && isRunSkipped(service)) {
     const message = `version ${version.version} had already completed, and was not run again`;
-    return createRun(context, { cause, state: "succeeded", message, endedAtMs: view.nowMs }, changes);
+    createRun(context, { cause, state: "succeeded", message, endedAtMs: view.nowMs }, changes);
+    return;
   }
   const [first] = blockingRunsOf(context);
   if (!cancelsActiveRuns && first !== undefined && spec.overlap === "forbid") {
