@@ -54,6 +54,10 @@ test.each([
   },
 );
 
+test("an upstream DNS server with a plain IPv6 address is queried", async () => {
+  expect(await codeFrom(await serve("::1", NO_ERROR), ["::1"])).toBe(NO_ERROR);
+});
+
 test("an upstream DNS server with an IPv6 zone is queried on that interface, and the result is SERVFAIL when nothing listens there", async () => {
   const port = await serve("::", NO_ERROR);
   const own = Object.entries(networkInterfaces()).flatMap(([link, addresses = []]) =>

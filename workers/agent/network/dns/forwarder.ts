@@ -135,6 +135,7 @@ const queryOverUdp: SendQuery = async (server, port, query, onMessage, onFailure
     if (server.includes("%")) return await queryScopedAddress(server, port, query, onMessage, onFailure);
     // The socket is connected, so the kernel drops packets from other senders.
     const socket = await Bun.udpSocket({
+      hostname: server.includes(":") ? "::" : "0.0.0.0",
       connect: { hostname: server, port },
       socket: { data: (_, bytes) => onMessage(bytes), error: () => onFailure() },
     });
