@@ -8,7 +8,12 @@ import process from "node:process";
 import { fileURLToPath } from "node:url";
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
-const SUITES = [["run", "check"], ["test"], ["run", "test:release", "--", "seeds", "tutorial", "takeover-upgrade"]];
+/** The rest of `npm run check` is the quick unit tests, which `npm test` runs too. */
+const SUITES = [
+  ["run", "check", "--", "tools"],
+  ["test"],
+  ["run", "test:release", "--", "seeds", "tutorial", "takeover-upgrade"],
+];
 /** Characters of a suite's end that are looked at. */
 const TAIL = 32_768;
 const SUM = /^(\d+) passed, (\d+) failed, (\d+) skipped$/;

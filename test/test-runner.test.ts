@@ -24,6 +24,10 @@ test("the release tests run every test file exactly once, and no part is empty",
   expect(steps.filter(({ part, files }) => part.kind === "vitest" && files.length === 0)).toEqual([]);
 });
 
+test("the tools and the unit tests together are all of the check", () => {
+  expect(selectSteps("check", ["tools", "unit"], FILES)).toEqual(selectSteps("check", [], FILES));
+});
+
 test("named parts and files run alone, and a name that matches nothing is refused", () => {
   const steps = selectSteps("test", ["lint", "./test/lab/long/faults.test.ts"], FILES);
   expect(steps.map(({ part, files }) => [part.name, files])).toEqual([

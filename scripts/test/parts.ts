@@ -106,8 +106,9 @@ function partOf(file: string): Part | undefined {
   );
 }
 
-/** Each of `words` is the name of a part, or a piece of the path of test files. Without words, all of the command runs. */
-export function selectSteps(command: string, words: readonly string[], testFiles: readonly string[]): readonly Step[] {
+/** Each given word is `tools`, a part, or a piece of the path of test files. Without words, all of the command runs. */
+export function selectSteps(command: string, given: readonly string[], testFiles: readonly string[]): readonly Step[] {
+  const words = given.flatMap((word) => (word === "tools" ? TOOLS.map(({ name }) => name) : word));
   const usual = COMMANDS.get(command);
   if (usual === undefined) throw new Error(`the command must be one of ${[...COMMANDS.keys()].join(", ")}`);
   const names = PARTS.map(({ name }) => name);

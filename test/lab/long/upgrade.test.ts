@@ -1,95 +1,28 @@
 // Tests upgrading a running cluster from the last release and downgrading it again, under load, while the coordinator,
-// the agents and the command itself are killed. The coordinator is a systemd unit on n1, which is also a node. This
-// machine controls it over SSH, as a user does.
+// the agents and the command itself are killed.
 
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
-import type { NodeView } from "../../../src/contract/nodes.ts";
-import type { VersionView } from "../../../src/contract/system.ts";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
 import { describeEntry, LoadClient } from "../load-client.ts";
 import { buildOldVersion } from "../old-version.ts";
-import { type CommandOptions, type CommandResult, runCommand } from "../run-command.ts";
 import { pushTalker } from "../talker-image.ts";
+import {
+  containers,
+  davit,
+  deployShop,
+  HOST,
+  lab,
+  NODES,
+  PORT,
+  startOld,
+  takeDown,
+  versions,
+} from "../upgrade-cluster.ts";
 
-const NODES = ["n1", "n2"] as const;
 const LAST_RELEASE = "0.3.0";
-const PORT = 8_100;
-const HOST = "shop.test";
 
-const lab = testLab();
-const home = mkdtempSync(join(tmpdir(), "davit-home-"));
-
-afterAll(async () => {
-  rmSync(home, { recursive: true, force: true });
-  await lab.down();
-});
-
-/** Deploys two replicas of an image with the given CLI binary. */
-function deployShop(binary: string, image: string): Promise<string> {
-  const web = {
-    image,
-    ports: [`${PORT}:8080`],
-    environment: { TALKER_VERSION: "v1" },
-    deploy: { replicas: 2 },
-    "x-davit": {
-      health: { http: { port: 8080, path: "/" }, interval: "1s", start_interval: "200ms" },
-      ingress: [{ host: HOST, port: 8080, tls: "off" }],
-    },
-  };
-  return must(binary, ["deploy", "-f", "-", "--name", "shop"], { stdin: JSON.stringify({ services: { web } }) });
-}
-
-/** Sets up a cluster with a released version, as its users did. */
-async function startOld(old: string, nodes: readonly string[]): Promise<void> {
-  mkdirSync(join(home, ".ssh"), { mode: 0o700, recursive: true });
-  writeFileSync(join(home, ".ssh", "id_ed25519"), readFileSync(lab.identityPath), { mode: 0o600 });
-  const hostKey = (await lab.on("n1", "cat /etc/ssh/ssh_host_ed25519_key.pub")).split(" ").slice(0, 2).join(" ");
-  writeFileSync(join(home, ".ssh", "known_hosts"), `${lab.ip("n1")} ${hostKey}\n`);
-  await lab.copy(old, "n1", "/root/davit");
-  await lab.on("n1", "/root/davit install --listen off && rm /root/davit");
-  await must(old, ["node", "add", ...nodes.map((node) => `root@${lab.ip(node)}`), "--accept-host-key"]);
-}
-
-/** Runs the given CLI binary, old or new, as a user of this machine. */
-function davit(binary: string, argv: readonly string[], options: CommandOptions = {}): Promise<CommandResult> {
-  const host = `ssh://root@${lab.ip("n1")}`;
-  const env = { HOME: home, DAVIT_HOST: host, SSH_AUTH_SOCK: undefined, DAVIT_DATA_DIR: undefined };
-  return runCommand([binary, ...argv], { timeoutMs: 300_000, ...options, env });
-}
-
-async function must(binary: string, argv: readonly string[], options: CommandOptions = {}): Promise<string> {
-  const result = await davit(binary, argv, options);
-  if (result.exitCode !== 0) throw new Error(`davit ${argv.join(" ")}: exit code ${result.exitCode}: ${result.stderr}`);
-  return result.stdout;
-}
-
-/** Versions of the coordinator and of each node. */
-async function versions(): Promise<readonly string[]> {
-  // the last kill may happen just after the command has exited
-  let nodes: readonly NodeView[] = [];
-  await waitUntil("all nodes are connected", 60_000, async () => {
-    const { exitCode, stdout } = await davit(BINARY, ["node", "ls", "--json"]);
-    nodes = exitCode === 0 ? (JSON.parse(stdout) as readonly NodeView[]) : [];
-    return nodes.length > 0 && nodes.every(({ presence }) => presence === "ready");
-  });
-  const { coordinator } = JSON.parse(await must(BINARY, ["version", "--json"])) as {
-    readonly coordinator: VersionView;
-  };
-  return [coordinator.version, ...nodes.map(({ agentVersion }) => agentVersion)];
-}
-
-/** Lists all davit containers with their start times from Docker, so that a restart is detected. */
-async function containers(nodes: readonly string[] = NODES): Promise<readonly string[]> {
-  const script =
-    "docker ps -q --no-trunc --filter label=davit.cluster | xargs docker inspect -f '{{.Id}} {{.State.StartedAt}} {{.RestartCount}}' | sort";
-  const lists = await Promise.all(nodes.map((node) => lab.on(node, script)));
-  return lists.flatMap((list) => list.split("\n"));
-}
+afterAll(takeDown);
 
 /**
  * Runs `act` while clients call the ingress and the published port on every node. Expects no failed request and no
@@ -209,26 +142,3 @@ test("a cluster is upgraded from the last release and downgraded again without a
     await deployShop(old, image);
   });
 }, 900_000);
-
-test.each(["0.1.0", "0.2.0"] as const)(
-  "a host with version %s is upgraded and downgraded again without a restarted container",
-  async (version) => {
-    const old = await buildOldVersion(version);
-    await cleanLab(lab);
-    await lab.up(1, "ready");
-    await Promise.all([lab.registryUp(), startOld(old, ["n1"])]);
-    const image = `${lab.registry}/web:v1`;
-    await deployShop(old, image);
-    const before = await containers(["n1"]);
-    // the new CLI sends no fields that the old coordinator would reject
-    const exposing = JSON.stringify({ services: { db: { image: "db", expose: ["5432"] } } });
-    await must(BINARY, ["deploy", "-f", "-", "--name", "exposing", "--dry-run"], { stdin: exposing });
-    await must(BINARY, ["upgrade", "--yes"]);
-    expect(await versions()).toEqual([manifest.version, manifest.version]);
-    expect(await deployShop(BINARY, image)).toContain("nothing to change");
-    await must(BINARY, ["upgrade", "--back", "--yes"]);
-    expect(await versions()).toEqual([version, version]);
-    expect(await containers(["n1"])).toEqual(before);
-  },
-  600_000,
-);
