@@ -35,6 +35,8 @@ export type NetworkView = {
   readonly siteNodeIds?: readonly NodeId[];
   /** Set on an edge node: the nodes of its site. Its published ports and its ingress lead only to them. */
   readonly entryNodeIds?: readonly NodeId[];
+  /** Set for the ingress while the host shuts down, or while the rest of its network cannot be set up. */
+  readonly isUnavailable?: boolean;
   /** The tasks on this node, including those that have been told to stop. */
   readonly tasks: readonly TaskAssignment[];
 };
@@ -58,6 +60,8 @@ export interface NetworkController {
   readonly reachedGateways?: NonNullable<NodeStatus["reachedGateways"]>;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly servesOnlyExternalClients?: true;
+  /** Whether external clients may be using this controller's ports now. */
+  readonly isServing?: boolean;
   /**
    * Applies the view to the node. Resolves when it is in effect, or rejects with a readable message. Calls never
    * overlap, and change nothing if the node already matches.
@@ -72,6 +76,8 @@ export interface NetworkController {
    * watching.
    */
   watch?(onOutsideChange: () => void): () => void;
+  /** Called last before the host shuts down. Takes no more clients, and resolves when their requests are answered. */
+  finishRequests?(): Promise<void>;
   /** Removes everything that the controller installed. Called when the node leaves the cluster. */
   remove(): Promise<void>;
 }

@@ -34,7 +34,7 @@ import type { AgentPlan } from "./plan/types.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
 import { AgentSession } from "./session/agent-session.ts";
 import { welcomeClaims } from "./session/check-token.ts";
-import { HostShutdown, PEER_ACK_TIMEOUT_MS, PEER_REROUTE_MS } from "./session/host-shutdown.ts";
+import { BALANCER_NOTICE_MS, HostShutdown, PEER_ACK_TIMEOUT_MS, PEER_REROUTE_MS } from "./session/host-shutdown.ts";
 import { EpochStore } from "./session/epoch-store.ts";
 import { type IssuerKeys, CoordinatorClock } from "./session/issuer.ts";
 import { LeaseStore } from "./session/lease-store.ts";
@@ -372,10 +372,11 @@ export class AgentCore implements SharedSessionState {
   }
 
   /**
-   * Prepares for a host shutdown. Resolves when the movable tasks have moved (or the wait has timed out), and peers
-   * have stopped routing requests to the remaining tasks.
+   * Prepares for a host shutdown. Resolves when the movable tasks have moved (or the wait has timed out), load
+   * balancers have left the ingress, and peers have stopped routing requests to the remaining tasks.
    */
   async prepareShutdown(): Promise<void> {
+    this.#network.announceShutdown();
     this.#hostShutdown ??= new HostShutdown({
       clock: this.clock,
       sendFrame: (frame) => this.sendFrame(frame),
@@ -383,7 +384,10 @@ export class AgentCore implements SharedSessionState {
       hasLease: () => this.lease.isValid,
     });
     this.log.info("the host is shutting down");
+    const ingress = this.#ports.networkControllers.find(({ isServing }) => isServing === true);
+    if (ingress !== undefined) await this.clock.sleep(BALANCER_NOTICE_MS);
     const reason = await this.#hostShutdown.done;
+    if (ingress?.finishRequests !== undefined) await ingress.finishRequests();
     this.log.info("ready for the host shutdown", { reason });
     const hadReadyTasks = this.#readyTasks.markAllNotReady();
     if (this.#peers === undefined) return;

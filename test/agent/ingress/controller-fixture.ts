@@ -37,6 +37,7 @@ export class IngressHost {
     return new IngressController({
       paths: PATHS,
       files: this.files,
+      runtimeFiles: this.proxy.runtimeFiles,
       stateFiles: this.stateFiles,
       unit: new ProxyUnit(this.proxy.run, PATHS, new MemoryFiles()),
       socket: this.proxy,

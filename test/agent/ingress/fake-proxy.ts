@@ -47,6 +47,7 @@ export class MemoryFiles implements IngressFiles {
 
 export class FakeProxy implements ProxySocket {
   readonly files: MemoryFiles;
+  readonly runtimeFiles = new MemoryFiles();
   /** Workers by PID, newest last. Empty while the proxy is not running. */
   readonly workers = new Map<string, Worker>();
   /** Keeps old workers alive after a reload. */
@@ -158,7 +159,7 @@ export class FakeProxy implements ProxySocket {
     if (head === "show servers state") return showServers(worker);
     if (head === "show servers conn") return showConnections(worker);
     if (head.startsWith("show stat")) return this.#showCounts(worker);
-    const file = (name: string): string => name.slice(DIRECTORY.length + 1);
+    const file = (name: string): string => name.slice(name.lastIndexOf("/") + 1);
     switch (words.slice(0, 2).join(" ")) {
       case "show map":
         return [...(worker.maps.get(file(words[2] ?? "")) ?? [])]
@@ -227,7 +228,7 @@ export class FakeProxy implements ProxySocket {
   }
 
   #load(): void {
-    const text = (name: string): string => this.files.texts.get(name) ?? "";
+    const text = (name: string): string => this.files.texts.get(name) ?? this.runtimeFiles.texts.get(name) ?? "";
     const config = text("haproxy.cfg");
     const map = (name: string): Map<string, string> =>
       new Map(
@@ -247,7 +248,7 @@ export class FakeProxy implements ProxySocket {
     this.workers.set(String(this.#pid), {
       description: /^ {2}description (\S+)/m.exec(config)?.[1] ?? "",
       backends: readBackends(config),
-      maps: new Map(["routes.map", "challenges.map"].map((name) => [name, map(name)])),
+      maps: new Map(["routes.map", "challenges.map", "health.map"].map((name) => [name, map(name)])),
       certificates,
       list,
     });

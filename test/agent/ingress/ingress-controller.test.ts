@@ -1,6 +1,7 @@
 // Tests the ingress controller against an in-memory proxy: changes that need no reload, changes that need one, and
 // failures that must not affect other routes.
 
+import { setImmediate } from "node:timers/promises";
 import { beforeEach, describe, expect, test } from "vitest";
 import { MIN_RELOAD_INTERVAL_MS } from "../../../workers/agent/network/ingress/ingress-controller.ts";
 import type { BackendPool } from "../../../workers/agent/network/ingress/backend-pool.ts";
@@ -35,6 +36,7 @@ test("the proxy reloads to add a TCP frontend for the first SNI route, but does 
   expect(proxy.commands.filter((command) => command.includes("davit-https"))).toEqual([]);
   await part.apply(view({ web: plain }));
   await clock.advance(MIN_RELOAD_INTERVAL_MS);
+  await setImmediate();
   await part.apply(view({ web: plain }));
   expect([proxy.reloads, part.reportedProblem]).toEqual([1, undefined]);
   await part.apply(view({ web: { ...plain, routes: [route("a.test", { sticky: true })] } }));
@@ -204,6 +206,7 @@ describe("ingress changes that need a reload", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await setImmediate();
     expect(proxy.reloads).toBe(2);
     expect(part.reportedProblem).toBeUndefined();
   });
@@ -232,6 +235,7 @@ describe("ingress changes that need a reload", () => {
     expect(part.reportedProblem).toContain("did not reload in time");
     proxy.ignoresReloads = false;
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await setImmediate();
     expect(part.reportedProblem).toBeUndefined();
   });
 
@@ -246,6 +250,7 @@ describe("ingress changes that need a reload", () => {
     await part.apply(both);
     expect(part.servicesAwaitingReload).toEqual(["slow"]);
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await setImmediate();
     await part.apply(both);
     expect([part.servicesAwaitingReload, proxy.serversOf("b.test/")]).toEqual([[], ["10.210.1.2:8080"]]);
   });
@@ -464,6 +469,7 @@ describe("reassignment of proxy backends", () => {
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("two.test/")).toEqual(["10.210.1.2:8080"]);
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await setImmediate();
     expect(proxy.reloads).toBe(2);
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
     expect(part.reportedProblem).toBeUndefined();

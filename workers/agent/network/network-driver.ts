@@ -252,6 +252,7 @@ export class NetworkStages {
   readonly #ingressStage: NetworkDriver | undefined;
   /** The input for the ingress stage. */
   #ingressInput: NetworkInput | undefined;
+  #isShuttingDown = false;
 
   constructor(context: Omit<NetworkDriverContext, "onPassFinished">) {
     const isIngress = ({ servesOnlyExternalClients }: NetworkController): boolean => servesOnlyExternalClients === true;
@@ -312,13 +313,20 @@ export class NetworkStages {
     this.#baseStage.recheck();
   }
 
+  /** Makes the ingress fail its health check, so that load balancers send their clients to other nodes. */
+  announceShutdown(): void {
+    this.#isShuttingDown = true;
+    if (this.#ingressInput !== undefined) this.#startIngressStage(this.#ingressInput);
+  }
+
   stop(): void {
     this.#baseStage.stop();
     this.#ingressStage?.stop();
   }
 
-  #startIngressStage(input: NetworkInput): void {
-    this.#ingressInput = input;
+  #startIngressStage({ view, version }: NetworkInput): void {
+    const isUnavailable = this.#isShuttingDown || this.setupFailure !== undefined;
+    this.#ingressInput = { view: isUnavailable ? { ...view, isUnavailable } : view, version };
     this.#ingressStage?.wake();
   }
 }

@@ -22,6 +22,8 @@ export const MAX_SHUTDOWN_DELAY_MS = 60_000;
 export const PEER_ACK_TIMEOUT_MS = 5_000;
 /** The time that peers need to stop routing to this node, once they know that the node has no ready tasks. */
 export const PEER_REROUTE_MS = 1_000;
+/** The time that load balancers get to notice the failing health check: three checks, two seconds apart, and a reserve. */
+export const BALANCER_NOTICE_MS = 10_000;
 const POLL_INTERVAL_MS = 1_000;
 
 export type HostShutdownInput = {

@@ -25,6 +25,7 @@ export function createIngress(deps: {
   return new IngressController({
     paths,
     files: createIngressFiles(paths.directory),
+    runtimeFiles: createIngressFiles(paths.runtimeDirectory),
     stateFiles: createIngressFiles(stateDir),
     unit: new ProxyUnit(runCommand, paths, createIngressFiles(UNIT_DIRECTORY)),
     socket: createProxySocket(`${paths.runtimeDirectory}/master.sock`),

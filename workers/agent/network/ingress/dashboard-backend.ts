@@ -9,7 +9,7 @@ import { renderRateLimit } from "./render-backend.ts";
 export const DASHBOARD_BACKEND = "davit-dashboard";
 /**
  * The socket is outside the runtime directories of the agent and of the proxy. The proxy cannot enter the agent's
- * directory, and the proxy's directory is deleted at each restart.
+ * directory, and the proxy's directory is deleted with the last route.
  */
 export const DASHBOARD_SOCKET = "/run/davit-dashboard.sock";
 /**

@@ -16,7 +16,7 @@ import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./dash
 import { IdleConnectionCloser } from "./idle-connections.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import { EMPTY_POOL, type BackendPool, planBackendPool } from "./backend-pool.ts";
-import { challengesMap, renderMap, routesMap } from "./maps.ts";
+import { challengesMap, healthMap, renderMap, routesMap } from "./maps.ts";
 import type { ProxySocket } from "./proxy-socket.ts";
 import type { ProxyUnit } from "./proxy-unit.ts";
 import { backendInput, DEFAULT_BACKEND_INPUT } from "./render-backend.ts";
@@ -27,6 +27,7 @@ import {
   CONFIG_FILE,
   globalSettingsFor,
   globalSettingsSignature,
+  HEALTH_MAP,
   type IngressPaths,
   renderConfig,
   ROUTES_MAP,
@@ -53,6 +54,9 @@ const OPEN_PORTS_INTERVAL_MS = 600_000;
 /** How long HAProxy's new worker process may take to respond after a reload is requested. */
 const RELOAD_TIMEOUT_MS = 15_000;
 const RELOAD_POLL_MS = 50;
+/** How long a host's shutdown waits for open connections. HAProxy closes the idle ones within ten seconds. */
+const FINISH_TIMEOUT_MS = 12_000;
+const FINISH_POLL_MS = 250;
 const RELOAD_FAILED = "the ingress proxy did not reload in time: the previous settings still apply";
 /**
  * Interval between samples of the traffic counters. After a reload, traffic that an old worker handles after its last
@@ -66,6 +70,7 @@ const PORTS = ["80/tcp", "443/tcp"] as const;
 export type IngressContext = {
   readonly paths: IngressPaths;
   readonly files: IngressFiles;
+  readonly runtimeFiles: IngressFiles;
   /** The agent's state files. Traffic statistics are stored there so that they outlive the proxy's files. */
   readonly stateFiles: IngressFiles;
   readonly unit: ProxyUnit;
@@ -94,6 +99,7 @@ export class IngressController implements NetworkController {
   #pool: BackendPool | undefined;
   #reloadedAtMs: number | undefined;
   #hasReloadFailed = false;
+  #isFinishing = false;
   /** Whether the proxy is to listen on IPv6. */
   #hasIpv6 = false;
   #portsOpenedAtMs = Number.NEGATIVE_INFINITY;
@@ -132,6 +138,23 @@ export class IngressController implements NetworkController {
 
   get servicesAwaitingReload(): readonly ServiceId[] {
     return this.#servicesAwaitingReload;
+  }
+
+  get isServing(): boolean {
+    return this.#appliedView !== undefined;
+  }
+
+  /** A balancer that forwards TCP keeps its clients' connections after a failed check. They end between two requests. */
+  async finishRequests(): Promise<void> {
+    const { unit, clock } = this.#context;
+    this.#isFinishing = true;
+    const deadlineMs = clock.bootMs() + FINISH_TIMEOUT_MS;
+    try {
+      await unit.stopSoftly();
+      while (clock.bootMs() < deadlineMs && (await unit.isActive())) await clock.sleep(FINISH_POLL_MS);
+    } catch (error) {
+      this.#addAndLogProblem(reasonOf(error));
+    }
   }
 
   apply(view: NetworkView): Promise<void> {
@@ -228,6 +251,7 @@ export class IngressController implements NetworkController {
    * removed server, because that is the only failure that must delay a task's shutdown.
    */
   async #apply(view: NetworkView): Promise<void> {
+    if (this.#isFinishing) return;
     const fullConfig = proxyConfig(view);
     this.#problems = [];
     this.#startError = undefined;
@@ -322,7 +346,8 @@ export class IngressController implements NetworkController {
    * HAProxy rejects is left out until that route or certificate changes.
    */
   async #writeFiles(fullConfig: ProxyConfig): Promise<Required<SyncTarget>> {
-    const { paths, files, hash } = this.#context;
+    const { paths, files, runtimeFiles, hash } = this.#context;
+    await runtimeFiles.write(HEALTH_MAP, renderMap(healthMap(fullConfig)));
     for (;;) {
       const config = this.#configValidator.withoutRejected({
         ...fullConfig,
@@ -450,6 +475,7 @@ export class IngressController implements NetworkController {
     await this.#context.unit.remove();
     this.#portsOpenedAtMs = Number.NEGATIVE_INFINITY;
     await this.#context.files.clear();
+    await this.#context.runtimeFiles.clear();
     await this.#counters.clear();
     this.#configValidator.clear();
     this.#pool = undefined;

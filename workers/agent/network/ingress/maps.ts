@@ -3,7 +3,7 @@
 // HTTPS), +m (maintenance), +l (access log), +t (TLS passthrough by SNI) and +2 (HTTP/2 to the tasks). The flags part
 // always starts with "-", even if there are no flags. Pure.
 
-import { CHALLENGE_PATH } from "./render-config.ts";
+import { CHALLENGE_PATH, HEALTH_PATH } from "./render-config.ts";
 import type { ProxyConfig, ProxyRoute } from "./proxy-config.ts";
 
 /** The entries of a map, sorted by key. */
@@ -33,6 +33,11 @@ export function backendOfMapValue(value: string): string {
 export function challengesMap({ challenges }: Pick<ProxyConfig, "challenges">): ProxyMap {
   const entries = challenges.map(({ token, answer }) => [`${CHALLENGE_PATH}${token}`, answer] as const);
   return new Map(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/** Builds the map behind the health check. It is empty after a boot, until the agent has set up the network. */
+export function healthMap({ isHealthy }: Pick<ProxyConfig, "isHealthy">): ProxyMap {
+  return new Map(isHealthy ? [[HEALTH_PATH, "ok"]] : []);
 }
 
 /** Renders the map file that the proxy reads at start-up. */

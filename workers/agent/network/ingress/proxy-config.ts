@@ -57,13 +57,22 @@ export type ProxyConfig = {
   readonly routes: readonly ProxyRoute[];
   readonly certificates: readonly ProxyCertificate[];
   readonly challenges: ChallengeRoutes["answers"];
+  /** Whether load balancers are to send clients to this node. */
+  readonly isHealthy: boolean;
 };
 
 /** Returns everything that this node's proxy must serve. */
 export function proxyConfig(
   view: Pick<
     NetworkView,
-    "services" | "ingress" | "certificates" | "challenges" | "wakeListeners" | "entryNodeIds" | "siteNodeIds"
+    | "services"
+    | "ingress"
+    | "certificates"
+    | "challenges"
+    | "wakeListeners"
+    | "entryNodeIds"
+    | "siteNodeIds"
+    | "isUnavailable"
   >,
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
@@ -93,7 +102,12 @@ export function proxyConfig(
     }
   }
   const sorted = [...routes.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
-  return { routes: sorted, certificates: certificatesFor(sorted, view.certificates), challenges: view.challenges };
+  return {
+    routes: sorted,
+    certificates: certificatesFor(sorted, view.certificates),
+    challenges: view.challenges,
+    isHealthy: view.isUnavailable !== true,
+  };
 }
 
 function withReducedWeights(servers: readonly ProxyServer[]): ProxyServer[] {

@@ -6,7 +6,7 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { closePorts, openPorts } from "./host-firewall.ts";
 import type { IngressFiles } from "./ingress-files.ts";
-import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
+import { CONFIG_FILE, HEALTH_MAP, type IngressPaths } from "./render-config.ts";
 
 export const INGRESS_UNIT = "davit-ingress.service";
 export const UNIT_DIRECTORY = "/etc/systemd/system";
@@ -21,7 +21,7 @@ export function validateConfigCommand(file: string): readonly [string, ...string
 
 /**
  * Renders the unit file. The OOM score makes the kernel kill containers before the proxy. The journal's rate limit is
- * off, because access logs would exceed it.
+ * off, because access logs would exceed it. Units stop in reverse order, so the proxy outlasts the agent at a shutdown.
  */
 export function renderUnit({ directory, runtimeDirectory }: IngressPaths): string {
   return `[Unit]
@@ -29,10 +29,12 @@ Description=davit ingress (HAProxy)
 Documentation=man:haproxy(1)
 Wants=network-online.target
 After=network-online.target
+Before=davit-agent.service
 StartLimitIntervalSec=0
 
 [Service]
 Type=notify
+ExecStartPre=/usr/bin/env touch ${runtimeDirectory}/${HEALTH_MAP}
 # env keeps HAProxy out of SELinux's haproxy_t, which may not read davit's files or connect to most ports.
 ExecStart=/usr/bin/env ${HAPROXY_PATH} -Ws -f ${directory}/${CONFIG_FILE} -p ${runtimeDirectory}/haproxy.pid -S ${runtimeDirectory}/master.sock,mode,600,level,admin
 ExecReload=/bin/chmod 711 ${runtimeDirectory}
@@ -44,6 +46,7 @@ RestartSec=1
 SuccessExitStatus=143
 RuntimeDirectory=${runtimeDirectory.slice("/run/".length)}
 RuntimeDirectoryMode=0711
+RuntimeDirectoryPreserve=yes
 UMask=0077
 LimitNOFILE=65536
 LogRateLimitIntervalSec=0
@@ -93,6 +96,17 @@ export class ProxyUnit {
   async reload(): Promise<void> {
     await this.#writeUnitFile();
     await runOrThrow(this.#run, "reload the ingress proxy", ["systemctl", "reload", INGRESS_UNIT]);
+  }
+
+  /** Tells the proxy to close its ports, and to exit when it has answered its open requests. */
+  async stopSoftly(): Promise<void> {
+    await runOrThrow(this.#run, "stop the ingress proxy", [
+      "systemctl",
+      "kill",
+      "--kill-who=main",
+      "--signal=USR1",
+      INGRESS_UNIT,
+    ]);
   }
 
   /** Opens the proxy's ports in the host's firewall. Returns a message if that fails. */

@@ -21,12 +21,14 @@ export type IngressPaths = {
    * agent.
    */
   readonly directory: string;
-  /** The directory for sockets. */
+  /** The directory for sockets and the health map. It lasts until the host reboots. */
   readonly runtimeDirectory: string;
 };
 
 export const ROUTES_MAP = "routes.map";
 export const CHALLENGES_MAP = "challenges.map";
+export const HEALTH_MAP = "health.map";
+export const HEALTH_PATH = "/.davit/health";
 export const CERTIFICATE_LIST = "certificates.list";
 export const CONFIG_FILE = "haproxy.cfg";
 export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
@@ -105,6 +107,7 @@ frontend davit
 ${renderBinds(80, hasIpv6)}
 ${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${isLogged ? LOG_FORMAT : "  no log"}
+${renderHealthCheck(runtimeDirectory)}
   http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
 ${renderRouteLookup(routesMapPath, isLogged)}
 ${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r }
@@ -123,6 +126,12 @@ ${isLogged ? "  http-request set-log-level silent if is_write !is_direct\n" : ""
   use_backend %[var(txn.route),field(1,|)]
 
 ${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogged)}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket, hasIpv6)}` : ""}`;
+}
+
+/** Renders the answer to a load balancer's checks. They often have no host name, and are never logged. */
+function renderHealthCheck(runtimeDirectory: string): string {
+  return `  monitor-uri ${HEALTH_PATH}
+  monitor fail unless { path,map_str(${runtimeDirectory}/${HEALTH_MAP}) -m found }`;
 }
 
 function renderProcessSettings(signature: string | undefined): string {

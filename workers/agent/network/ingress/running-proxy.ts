@@ -6,10 +6,10 @@ import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { BackendPool } from "./backend-pool.ts";
 import { backendNamesByRoute } from "./dashboard-backend.ts";
-import { backendOfMapValue, challengesMap, type ProxyMap, routesMap } from "./maps.ts";
+import { backendOfMapValue, challengesMap, healthMap, type ProxyMap, routesMap } from "./maps.ts";
 import { planServers, planIdleClose, planDeregistration, type ServerCommands } from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
-import { CERTIFICATE_LIST, CHALLENGES_MAP, type IngressPaths, ROUTES_MAP } from "./render-config.ts";
+import { CERTIFICATE_LIST, CHALLENGES_MAP, HEALTH_MAP, type IngressPaths, ROUTES_MAP } from "./render-config.ts";
 import {
   type BackendSample,
   infoField,
@@ -109,6 +109,7 @@ export class RunningProxy {
     const info = await this.#socket.send(currentPid, "show info");
     const errors = await this.#syncCertificates(currentPid, target);
     const backends = await this.#syncCurrentWorker(currentPid, target, errors);
+    await this.#collectError(errors, () => this.#syncHealth(currentPid, target));
     for (const worker of oldPids) await this.#syncOldWorker(worker, target, errors);
     const { routes } = target.config;
     const plannedBackends = backendNamesByRoute(target.pool, routes);
@@ -195,6 +196,13 @@ export class RunningProxy {
       plans.flatMap(({ disable }) => disable),
       { isOld: true },
     );
+  }
+
+  async #syncHealth(worker: string, { config }: SyncTarget): Promise<void> {
+    const response = await this.#socket.send(worker, `show map ${this.#pathOf(HEALTH_MAP)}`);
+    // A proxy that an older release started has no such map until its reload.
+    if (response.startsWith("Unknown map")) return;
+    await this.#replaceMap(worker, HEALTH_MAP, parseMap(response), healthMap(config));
   }
 
   async #replaceMap(worker: string, name: string, loadedMap: ProxyMap, target: ProxyMap): Promise<void> {
@@ -297,7 +305,7 @@ export class RunningProxy {
   }
 
   #pathOf(name: string): string {
-    return `${this.#paths.directory}/${name}`;
+    return `${name === HEALTH_MAP ? this.#paths.runtimeDirectory : this.#paths.directory}/${name}`;
   }
 }
 
