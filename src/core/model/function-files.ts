@@ -29,7 +29,14 @@ export const FILE_VARIABLES = {
   data: "DAVIT_FUNCTION_DATA",
   /** Set if the working directory is on the data volume, because the program also writes outside `data`. */
   writesAnywhere: "DAVIT_FUNCTION_WRITES_ANYWHERE",
+  /** Set if the project's folder is sent as it is: `auto`, or the command that the user has given. */
+  start: "DAVIT_FUNCTION_START",
+  /** The HashedAssets of a framework's server, as JSON. */
+  hashedAssets: "DAVIT_FUNCTION_HASHED_ASSETS",
 } as const;
+
+/** Public files whose names change with their contents. `folder` is relative to the files. `urlPath` ends in a slash. */
+export type HashedAssets = { readonly folder: string; readonly urlPath: string };
 
 /** The subfolder of the data volume with consistent copies of its SQLite files. It exists while a backup runs. */
 export const SNAPSHOT_FOLDER = ".davit-snapshot";
