@@ -2,7 +2,7 @@
 # in INSTALL. The result has no package sources, so the same commands succeed in it again without the internet.
 
 apt-mark auto '.*' >/dev/null
-SUDO_FORCE_REMOVE=yes apt-get -qq autoremove --purge -o APT::AutoRemove::{Recommends,Suggests}Important=false
+SUDO_FORCE_REMOVE=yes apt-get -qq autoremove --purge -oAPT::AutoRemove::{Recommends,Suggests}Important=false
 echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/lab
 sh -ec "$INSTALL"
 apt-get clean
