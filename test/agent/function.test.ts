@@ -8,6 +8,7 @@ import type { Handlers } from "../../workers/agent/function/bundle.ts";
 import { BackgroundTasks, createHandler } from "../../workers/agent/function/handler.ts";
 import { parseCallers, findKillReason } from "../../workers/agent/function/kill-reason.ts";
 import { clientAddressOf, withClientUrl } from "../../workers/agent/function/client-request.ts";
+import { startTimeout, Upload } from "../../workers/agent/function/upload.ts";
 
 function serving(fetch: NonNullable<Handlers["fetch"]>) {
   const lines: string[] = [];
@@ -53,6 +54,20 @@ test("a function handler that never responds causes a 504 response at the timeou
   for (const run of timers) run();
   expect((await answer)?.status).toBe(504);
   expect(lines).toEqual(["GET /pay: 504, fetch did not answer within 2 s"]);
+});
+
+test("each part of an upload starts the timeout again, until the function has answered", () => {
+  const events: string[] = [];
+  const setTimer = (): (() => void) => {
+    events.push("start");
+    return () => void events.push("cancel");
+  };
+  const upload = new Upload(100);
+  const cancel = startTimeout({ timeoutMs: 2_000, setTimer }, upload, () => undefined);
+  upload.add(1);
+  cancel();
+  upload.add(1);
+  expect(events).toEqual(["start", "cancel", "start", "cancel"]);
 });
 
 test("a function behind the ingress sees the URL that the client used", async () => {
@@ -129,7 +144,7 @@ test("a function's callers are read from the kernel's TCP table, and its outgoin
       const row = (local: string, inode: number): string =>
         `   1: 0201D20A:${local} ${remote} 01 00000000:00000000 00:00000000 00000000 65534        0 ${inode} 1`;
       const table = ["  sl  local_address rem_address   st", row("1F90", 71), row("A001", 72), ""].join("\n");
-      expect([...parseCallers(table, 8080)]).toEqual([["71", { address, port }]]);
+      expect([...parseCallers(table, 8080)]).toEqual([["71", { address, port, hasUnreadBytes: false }]]);
     }),
   );
 });

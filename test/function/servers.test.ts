@@ -118,6 +118,41 @@ test.each([
   expect(await running.child.exited).toBe(0);
 });
 
+test.each([SERVERS[0], SERVERS[1]])(
+  "when a function with %s blocks its thread, its only client gets 504",
+  async (_, program) => {
+    const running = await start(program, { requestTimeout: "500ms" });
+    expect(await running.ask("/loop")).toBe("504 The function did not answer in time.");
+  },
+);
+
+test("the 504 for a blocked thread is not written into another client's stream", async () => {
+  const program = `export default { fetch({ url }) {
+    while (url.endsWith("/loop"));
+    return new Response(new ReadableStream({ start: (stream) => stream.enqueue("first") }));
+  } };`;
+  const running = await start(program, { requestTimeout: "1s" });
+  const socket = connect({ host: "127.0.0.1", port: running.port });
+  let received = "";
+  socket.on("data", (bytes) => (received += String(bytes))).write("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+  await once(socket, "data");
+  const [answer] = await Promise.all([running.ask("/loop"), once(socket, "close")]);
+  expect(answer).toMatch(/^504/);
+  expect(received).toMatch(/first\r\n$/);
+});
+
+test("a function may ignore a large upload, or pass it on with its length", async () => {
+  const running = await start(`export default { async fetch(request) {
+    if (request.url.endsWith("/ignore")) return new Response("ignored");
+    if (request.url.endsWith("/pass")) return fetch(new URL("/", request.url), request);
+    return new Response(request.headers.get("content-length") + " " + (await request.bytes()).length);
+  } };`);
+  const upload = { method: "POST", body: new Uint8Array(2_000_000) };
+  expect(await running.ask("/ignore", upload)).toBe("200 ignored");
+  expect(await running.ask("/pass", upload)).toBe("200 2000000 2000000");
+  expect(running.log).toBe("");
+});
+
 test("work after a response of node:http keeps its own client, although the next one uses the same connection", async () => {
   const running = await start(`import { createServer } from "node:http";
     const requests = [];

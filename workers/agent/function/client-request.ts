@@ -12,10 +12,10 @@ const originalRequests = new WeakMap<Request, Request>();
  * that its clones have that URL too. `replacementBody` takes the place of the request's body.
  */
 export function withClientUrl(request: Request, replacementBody?: ReadableStream): Request {
-  const { url, method, headers, signal } = request;
-  const isHttps = headers.get("x-forwarded-proto") === "https";
+  const isHttps = request.headers.get("x-forwarded-proto") === "https";
   if (!isHttps && replacementBody === undefined) return request;
-  const body = method === "GET" || method === "HEAD" ? null : (replacementBody ?? request.body);
+  const { url, method, headers, signal } = request;
+  const body = isRead(request) ? null : (replacementBody ?? request.body);
   const clientUrl = isHttps ? url.replace(/^http:/, "https:") : url;
   const clientRequest = new Request(clientUrl, { method, headers, body, signal });
   // Bun adds these properties to the requests of `routes`.
@@ -24,6 +24,10 @@ export function withClientUrl(request: Request, replacementBody?: ReadableStream
       Object.defineProperty(clientRequest, name, { configurable: true, get: () => Reflect.get(request, name) });
   originalRequests.set(clientRequest, request);
   return clientRequest;
+}
+
+export function isRead({ method }: Request): boolean {
+  return method === "GET" || method === "HEAD";
 }
 
 export function originalRequestOf(request: Request): Request {

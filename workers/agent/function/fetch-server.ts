@@ -3,11 +3,11 @@
 
 import { HTTP_METHODS } from "../../../src/core/model/function.ts";
 import type { FetchHandler, Handlers } from "./bundle.ts";
-import { clientAddressOf, originalRequestOf } from "./client-request.ts";
-import { createHandler, type HandlerInput } from "./handler.ts";
+import { clientAddressOf, isRead, originalRequestOf } from "./client-request.ts";
+import { type Answer, createHandler, type HandlerInput } from "./handler.ts";
 import { overrideProperties, type OwnServer, startBunServer } from "./own-servers.ts";
 import type { StaticFiles } from "./static-files.ts";
-import type { WatchdogSharedState } from "./watchdog-shared-state.ts";
+import { ANY_CALLER, markOf, type WatchdogSharedState } from "./watchdog-shared-state.ts";
 
 export type ServerInput = Omit<HandlerInput, "handlers"> & {
   readonly hostname: string;
@@ -25,6 +25,10 @@ export type FunctionServer = { readonly stop: () => Promise<void> };
 
 /** The code of the close frame that WebSockets get when their task stops. */
 export const GOING_AWAY = 1_001;
+
+/** Tells the function's requests from those to a program's own port. A WeakSet would be much slower. */
+const ON_FUNCTION_PORT = Symbol("on the function's port");
+type MarkedRequest = Request & { [ON_FUNCTION_PORT]?: true };
 
 type Server = Bun.Server<unknown>;
 type ServerMethods = Pick<Server, "upgrade" | "requestIP" | "timeout" | "publish" | "subscriberCount">;
@@ -45,7 +49,6 @@ export function serveHandlers(input: ServerInput, handlers: Handlers, variables:
 /** Serves the handlers of the program's own server, and extends that server's methods to the function's port. */
 export function serveOwnServer(input: ServerInput, own: OwnServer): FunctionServer {
   const { server: ownServer } = own;
-  const functionRequests = new WeakSet<Request>();
   const handlers = (): Handlers => {
     const { options } = own;
     return {
@@ -56,7 +59,7 @@ export function serveOwnServer(input: ServerInput, own: OwnServer): FunctionServ
     };
   };
   const server = new FetchServer(input, handlers(), (request) => {
-    functionRequests.add(request);
+    (request as MarkedRequest)[ON_FUNCTION_PORT] = true;
     return ownServer;
   });
   const { methods } = server;
@@ -65,7 +68,7 @@ export function serveOwnServer(input: ServerInput, own: OwnServer): FunctionServ
   for (const name of ["upgrade", "requestIP", "timeout"] as const) {
     const ownMethod = original(name);
     const method = (request: Request, ...args: readonly unknown[]): unknown =>
-      Reflect.apply(functionRequests.has(originalRequestOf(request)) ? methods[name] : ownMethod, undefined, [
+      Reflect.apply(ON_FUNCTION_PORT in originalRequestOf(request) ? methods[name] : ownMethod, undefined, [
         request,
         ...args,
       ]);
@@ -137,15 +140,34 @@ class FetchServer {
     return clientAddressOf(request.headers.get("x-forwarded-for"), peer, this.#input.addressPool);
   }
 
+  /**
+   * Tells the watchdog who waits while the handler works. Looking up the caller takes a fifth of a small request's time,
+   * so it is put off while this is the only open request and has been read completely.
+   */
+  #handleWatched(request: Request, handle: ReturnType<typeof createHandler>): Answer | Promise<Answer> {
+    const { watchdog } = this.#input;
+    const server = this.bunServer;
+    const isAlone = server.pendingRequests === 1 && this.#webSockets.size === 0 && isRead(request);
+    const mark = isAlone ? ANY_CALLER : markOf(server.requestIP(request));
+    watchdog.beginRequest(mark);
+    const answer = handle(request, this.#envFor(request));
+    watchdog.endRequest(mark);
+    if (!(answer instanceof Promise)) return answer;
+    const caller = isAlone ? markOf(server.requestIP(request)) : mark;
+    watchdog.beginRequest(caller);
+    void answer.then(() => watchdog.endRequest(caller));
+    return answer;
+  }
+
   #optionsFor(handlers: Handlers): object {
-    const { hostname, port, watchdog, isWorker, assets } = this.#input;
+    const { hostname, port, isWorker, assets } = this.#input;
     const wrap = (fetch: FetchHandler | undefined) => {
       const handle = createHandler({ ...this.#input, handlers: { ...handlers, fetch } });
       return (request: Request) => {
         const asset = assets?.answer(request);
         if (asset !== undefined) return asset;
         if (isWorker) request.headers.set("cf-connecting-ip", this.#clientAddressOf(request)?.address ?? "");
-        return watchdog.trackRequest(this.bunServer.requestIP(request), () => handle(request, this.#envFor(request)));
+        return this.#handleWatched(request, handle);
       };
     };
     const { routes, fetch = routes && (() => new Response(null, { status: 404 })) } = handlers;

@@ -2,7 +2,8 @@
 // Response, the client gets an error status without details, and the details are logged.
 
 import type { CallContext, Handlers } from "./bundle.ts";
-import { withClientUrl } from "./client-request.ts";
+import { isRead, withClientUrl } from "./client-request.ts";
+import { startTimeout, Upload } from "./upload.ts";
 
 /** Writes a log line. */
 export type LogError = (text: string, ...errors: readonly unknown[]) => void;
@@ -21,6 +22,8 @@ export type HandlerInput = RequestLimits & {
 export type RequestFailure = { readonly status: number; readonly body: string; readonly reason: string };
 
 const TIMED_OUT = Symbol("timed out");
+/** Watching a body arrive makes a small request three times slower. Any connection delivers this much in seconds. */
+const SMALL_BODY_BYTES = 16 * 1_024;
 
 export function handlerFailure(reason: string): RequestFailure {
   return { status: 500, body: "The function failed.\n", reason };
@@ -44,65 +47,86 @@ export function describeFailure(method: string, url: string, { status, reason }:
   return `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}: ${status}, ${reason}`;
 }
 
+/** Undefined means that the request was upgraded to a WebSocket. */
+export type Answer = Response | undefined;
+
 /**
- * Creates the request handler. The handler never rejects. It resolves with undefined if the request was upgraded to a
- * WebSocket.
+ * Creates the request handler. It never throws or rejects. A response that is ready at once needs neither a promise nor
+ * a timer, which would cost more than a small handler does.
  */
-export function createHandler(input: HandlerInput): (request: Request, env: object) => Promise<Response | undefined> {
-  const { handlers, timeoutMs, maxBodyBytes, logError } = input;
-  return async (request, env) => {
+export function createHandler(input: HandlerInput): (request: Request, env: object) => Answer | Promise<Answer> {
+  const { handlers, maxBodyBytes } = input;
+  return (request, env) => {
     if (handlers.fetch === undefined) return new Response("The function has no fetch handler.\n", { status: 501 });
-    const { method, url, headers } = request;
-    const mayUpgrade = handlers.websocket !== undefined && headers.has("upgrade");
-    const fail = (failure: RequestFailure, ...errors: readonly unknown[]): Response => {
-      logError(describeFailure(method, url, failure), ...errors);
-      return new Response(failure.body, { status: failure.status });
-    };
-    if (Number(headers.get("content-length")) > maxBodyBytes) return fail(bodyFailure(maxBodyBytes));
-    const body = headers.has("transfer-encoding") ? limitBody(request.body, maxBodyBytes) : undefined;
+    const bodyBytes = declaredBodyBytes(request);
+    if ((bodyBytes ?? 0) > maxBodyBytes) return fail(input, request, bodyFailure(maxBodyBytes));
+    const upload = (bodyBytes ?? Infinity) > SMALL_BODY_BYTES ? new Upload(maxBodyBytes) : undefined;
+    let result: unknown;
     try {
-      const result = await withTimeout(input, callFetch(input, withClientUrl(request, body?.stream), env));
-      if (body?.isTooLarge() === true) return fail(bodyFailure(maxBodyBytes));
-      if (result instanceof Response) return result;
-      if (result === undefined && mayUpgrade) return undefined;
-      if (result === TIMED_OUT) return fail(timeoutFailure("fetch", timeoutMs));
-      return fail(handlerFailure(`fetch must return a Response, not ${result === null ? "null" : typeof result}`));
+      result = callFetch(input, withClientUrl(request, upload && countBody(request, upload)), env);
     } catch (error) {
-      return body?.isTooLarge() === true
-        ? fail(bodyFailure(maxBodyBytes))
-        : fail(handlerFailure("fetch failed"), error);
+      result = Promise.reject(error);
     }
+    if (result instanceof Promise && Bun.peek.status(result) === "fulfilled") result = Bun.peek(result);
+    return result instanceof Response ? result : awaitAnswer(input, request, result, upload);
   };
+}
+
+/** Returns undefined if the length is unknown. */
+function declaredBodyBytes(request: Request): number | undefined {
+  if (isRead(request) && request.body === null) return 0;
+  return request.headers.has("transfer-encoding") ? undefined : Number(request.headers.get("content-length"));
+}
+
+async function awaitAnswer(
+  input: HandlerInput,
+  request: Request,
+  pending: unknown,
+  upload: Upload | undefined,
+): Promise<Answer> {
+  const { handlers, timeoutMs, maxBodyBytes } = input;
+  const { promise, resolve, reject } = Promise.withResolvers();
+  const cancelTimeout = startTimeout(input, upload, () => resolve(TIMED_OUT));
+  Promise.resolve(pending).then(resolve, reject);
+  try {
+    const result = await promise;
+    if (upload?.isTooLarge === true) return fail(input, request, bodyFailure(maxBodyBytes));
+    if (result instanceof Response) return result;
+    if (result === undefined && handlers.websocket !== undefined && request.headers.has("upgrade")) return undefined;
+    if (result === TIMED_OUT) return fail(input, request, timeoutFailure("fetch", timeoutMs));
+    const type = result === null ? "null" : typeof result;
+    return fail(input, request, handlerFailure(`fetch must return a Response, not ${type}`));
+  } catch (error) {
+    return upload?.isTooLarge === true
+      ? fail(input, request, bodyFailure(maxBodyBytes))
+      : fail(input, request, handlerFailure("fetch failed"), error);
+  } finally {
+    cancelTimeout();
+  }
+}
+
+function fail(input: HandlerInput, request: Request, failure: RequestFailure, ...errors: readonly unknown[]): Response {
+  input.logError(describeFailure(request.method, request.url, failure), ...errors);
+  return new Response(failure.body, { status: failure.status });
 }
 
 /** Calls `fetch`. If it throws, the program's `error` handler may answer instead. */
 function callFetch({ handlers, background }: HandlerInput, request: Request, env: object): unknown {
-  const call = (): unknown => handlers.fetch?.(request, env, background.context);
-  if (handlers.error === undefined) return call();
-  return Promise.try(call).catch(async (error: unknown) => (await handlers.error?.(error)) ?? Promise.reject(error));
+  if (handlers.error === undefined) return handlers.fetch?.(request, env, background.context);
+  const result = Promise.try(() => handlers.fetch?.(request, env, background.context));
+  if (Bun.peek.status(result) === "fulfilled") return result;
+  return result.catch(async (error: unknown) => (await handlers.error?.(error)) ?? Promise.reject(error));
 }
 
-/** Wraps a body of unknown length in a stream that fails at the limit. */
-function limitBody(
-  body: ReadableStream<Uint8Array> | null,
-  maxBytes: number,
-): { readonly stream: ReadableStream; readonly isTooLarge: () => boolean } | undefined {
-  if (body === null) return undefined;
-  let bytes = 0;
+/** Returns the request's body as a stream that fails beyond the limit. */
+function countBody({ body }: Request, upload: Upload): ReadableStream | undefined {
   const counter = new TransformStream<Uint8Array, Uint8Array>({
     transform(chunk, controller) {
-      bytes += chunk.length;
-      if (bytes > maxBytes) throw new RangeError(bodyFailure(maxBytes).reason);
+      if (!upload.add(chunk.length)) throw new RangeError(bodyFailure(upload.maxBytes).reason);
       controller.enqueue(chunk);
     },
   });
-  return { stream: body.pipeThrough(counter), isTooLarge: () => bytes > maxBytes };
-}
-
-function withTimeout({ setTimer, timeoutMs }: HandlerInput, result: unknown): unknown {
-  if (result instanceof Response) return result;
-  const timeout = Promise.withResolvers<typeof TIMED_OUT>();
-  return Promise.race([result, timeout.promise]).finally(setTimer(timeoutMs, () => timeout.resolve(TIMED_OUT)));
+  return body?.pipeThrough(counter);
 }
 
 /**

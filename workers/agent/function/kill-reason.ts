@@ -1,7 +1,7 @@
 // Decides when the watchdog must kill a serverless function, and finds its clients' connections in the kernel's TCP
 // table. Has no side effects.
 
-import { heartbeatIntervalMs, type Caller, type WatchdogLimits } from "./watchdog-shared-state.ts";
+import { heartbeatIntervalMs, type Connection, type WatchdogLimits } from "./watchdog-shared-state.ts";
 
 /**
  * The usable fraction of the memory limit. The rest is for the kernel, and for memory that the function allocates
@@ -51,13 +51,14 @@ function mib(bytes: number): number {
  * Returns the clients connected to a local port, by socket inode. `table` is the content of /proc/net/tcp on a
  * little-endian machine.
  */
-export function parseCallers(table: string, localPort: number): ReadonlyMap<string, Caller> {
-  const callers = new Map<string, Caller>();
+export function parseCallers(table: string, localPort: number): ReadonlyMap<string, Connection> {
+  const callers = new Map<string, Connection>();
   for (const line of table.split("\n")) {
-    const { 1: local = "", 2: remote = "", 9: inode = "" } = line.trim().split(/\s+/);
+    const { 1: local = "", 2: remote = "", 4: queues = "", 9: inode = "" } = line.trim().split(/\s+/);
     if (Number.parseInt(local.slice(9), 16) !== localPort) continue;
     const address = Buffer.from(remote.slice(0, 8), "hex").toReversed().join(".");
-    callers.set(inode, { address, port: Number.parseInt(remote.slice(9), 16) });
+    const hasUnreadBytes = Number.parseInt(queues.slice(9), 16) > 0;
+    callers.set(inode, { address, port: Number.parseInt(remote.slice(9), 16), hasUnreadBytes });
   }
   return callers;
 }

@@ -10,7 +10,9 @@ import { bodyFailure, describeFailure, handlerFailure, type RequestFailure, time
 import { overrideProperties, withoutRecording } from "./own-servers.ts";
 import type { NodeApp } from "./program.ts";
 import { answerNodeRequest } from "./static-node.ts";
+import { startTimeout, Upload } from "./upload.ts";
 import { withVercelHelpers } from "./vercel-helpers.ts";
+import { type CallerMark, markOf } from "./watchdog-shared-state.ts";
 
 /**
  * A server of node:http changes its behaviour when one of these events has a listener. So an event is forwarded only if
@@ -21,8 +23,15 @@ const CLOSE_FRAME = Uint8Array.of(0x88, 2, GOING_AWAY >> 8, GOING_AWAY & 0xff);
 /** How long a WebSocket's client has to confirm the close frame. */
 const CLOSE_TIMEOUT_MS = 1_000;
 
-/** `peer` is the other end of a connection. `request` is its latest request. */
-type Connection = { readonly peer: Bun.SocketAddress; readonly request: IncomingMessage };
+type Connection = {
+  /** The other end of the connection. */
+  readonly peer: Bun.SocketAddress;
+  readonly mark: CallerMark;
+  /** The latest request, and what its headers said about the client. */
+  request: IncomingMessage;
+  forwardedFor: string | undefined;
+};
+type ClientSocket = Socket & { remoteAddress: string; encrypted: boolean };
 
 /**
  * A program may export its app and start a server for it later, with listeners for WebSockets. `lateServer` then takes
@@ -54,8 +63,11 @@ class NodeServer {
   readonly #server = createServer((request, response) => this.#handle(request, response));
   readonly #connections = new WeakMap<Socket, Connection>();
   readonly #webSockets = new Set<Socket>();
-  /** Each promise resolves when its response has ended. */
-  readonly #responses = new Set<Promise<void>>();
+  #openResponses = 0;
+  #onDrained: (() => void) | undefined;
+  readonly #onResponseClosed = (): void => {
+    if (--this.#openResponses === 0) this.#onDrained?.();
+  };
   #stopped: Promise<void> | undefined;
 
   constructor(input: ServerInput, ownServer: Server) {
@@ -96,7 +108,7 @@ class NodeServer {
   async #drain(): Promise<void> {
     this.#server.close();
     await Promise.all([...this.#webSockets].map((socket) => this.#closeWebSocket(socket)));
-    while (this.#responses.size > 0) await Promise.all(this.#responses);
+    if (this.#openResponses > 0) await new Promise<void>((resolve) => void (this.#onDrained = resolve));
   }
 
   /** WebSocket libraries write each frame in one piece, so the close frame cannot end up inside another one. */
@@ -124,49 +136,74 @@ class NodeServer {
   }
 
   #handle(request: IncomingMessage, response: ServerResponse): void {
-    const { timeoutMs, maxBodyBytes, watchdog, setTimer, logError } = this.#input;
+    const { timeoutMs, maxBodyBytes, watchdog, logError } = this.#input;
     // Read the method and URL now, because frameworks may change them on the request.
-    const { method = "", url = "" } = request;
-    const peer = this.#setClientAddress(request);
+    const { method = "", url = "", headers } = request;
+    const { mark } = this.#setClientAddress(request);
     const fail = (failure: RequestFailure, ...errors: readonly unknown[]): void => {
       logError(describeFailure(method, url, failure), ...errors);
       endWithFailure(request.socket, response, failure);
     };
-    const ended = new Promise<void>((resolve) => void response.once("close", resolve));
-    this.#responses.add(ended);
-    void ended.then(() => this.#responses.delete(ended));
-    if (answerNodeRequest(this.#input.assets, request, response)) return;
-    if (Number(request.headers["content-length"]) > maxBodyBytes) return fail(bodyFailure(maxBodyBytes));
-    if ("transfer-encoding" in request.headers) limitBody(request, maxBodyBytes, () => fail(bodyFailure(maxBodyBytes)));
-    const cancelTimer = setTimer(timeoutMs, () => {
+    if (answerNodeRequest(this.#input.assets, request, response)) return this.#trackResponse(response);
+    const length = headers["content-length"];
+    if (length !== undefined && Number(length) > maxBodyBytes) return fail(bodyFailure(maxBodyBytes));
+    const upload = (length ?? headers["transfer-encoding"]) === undefined ? undefined : new Upload(maxBodyBytes);
+    if (upload !== undefined) countBody(request, upload, () => fail(bodyFailure(maxBodyBytes)));
+    watchdog.beginRequest(mark);
+    this.#callListeners(request, response, (error) => fail(handlerFailure("the server failed"), error));
+    this.#trackResponse(response);
+    if (response.headersSent || response.closed) return watchdog.endRequest(mark);
+    const cancelTimeout = startTimeout(this.#input, upload, () => {
       if (!response.headersSent) fail(timeoutFailure("the server", timeoutMs));
     });
-    void watchdog.trackRequest(peer, () => Promise.race([ended, untilHeadersSent(response)])).then(cancelTimer);
-    // `emit` would drop the promise of an async listener, and with it the error.
-    for (const listener of this.#ownServer.rawListeners("request"))
-      Promise.try(() => Reflect.apply(listener, this.#ownServer, [request, response])).catch((error: unknown) =>
-        fail(handlerFailure("the server failed"), error),
-      );
+    onceAnswered(response, () => {
+      cancelTimeout();
+      watchdog.endRequest(mark);
+    });
   }
 
-  /** Gives the request's socket the client's address and protocol, which frameworks read there. Returns the peer. */
-  #setClientAddress(request: IncomingMessage): Bun.SocketAddress {
-    const { socket, headers } = request;
-    const previous = this.#connections.get(socket);
-    const peer = previous?.peer ?? {
-      address: socket.remoteAddress ?? "",
-      port: socket.remotePort ?? 0,
-      family: "IPv4",
-    };
-    this.#connections.set(socket, { peer, request });
-    const client = clientAddressOf(headers["x-forwarded-for"]?.toString(), peer, this.#input.addressPool) ?? peer;
-    const { remoteAddress } = socket;
-    // The ingress uses one connection for many clients. Code that still runs for an earlier request must keep seeing
-    // that request's client.
-    if (previous !== undefined && remoteAddress !== client.address)
-      overrideProperties(previous.request, { socket: withAddress(socket, remoteAddress) });
-    overrideProperties(socket, { remoteAddress: client.address, encrypted: headers["x-forwarded-proto"] === "https" });
-    return peer;
+  #trackResponse(response: ServerResponse): void {
+    if (response.closed) return;
+    this.#openResponses++;
+    response.once("close", this.#onResponseClosed);
+  }
+
+  /** `emit` would drop the promise of an async listener, and with it the error. */
+  #callListeners(request: IncomingMessage, response: ServerResponse, onError: (error: unknown) => void): void {
+    for (const listener of this.#ownServer.rawListeners("request"))
+      try {
+        const result: unknown = Reflect.apply(listener, this.#ownServer, [request, response]);
+        if (result instanceof Promise) result.catch(onError);
+      } catch (error) {
+        onError(error);
+      }
+  }
+
+  /** Gives the request's socket the client's address and protocol, which frameworks read there. */
+  #setClientAddress(request: IncomingMessage): Connection {
+    const { headers } = request;
+    const socket = request.socket as ClientSocket;
+    const connection = this.#connections.get(socket) ?? this.#addConnection(request);
+    const forwardedFor = headers["x-forwarded-for"]?.toString();
+    if (forwardedFor !== connection.forwardedFor) {
+      const { peer, request: previous } = connection;
+      // The ingress uses one connection for many clients. Code that still runs for an earlier request must keep seeing
+      // that request's client.
+      if (previous !== request) previous.socket = withAddress(socket, socket.remoteAddress);
+      socket.remoteAddress = (clientAddressOf(forwardedFor, peer, this.#input.addressPool) ?? peer).address;
+      connection.forwardedFor = forwardedFor;
+    }
+    socket.encrypted = headers["x-forwarded-proto"] === "https";
+    connection.request = request;
+    return connection;
+  }
+
+  #addConnection(request: IncomingMessage): Connection {
+    const { socket } = request;
+    const peer = { address: socket.remoteAddress ?? "", port: socket.remotePort ?? 0, family: "IPv4" } as const;
+    const connection = { peer, mark: markOf(peer), request, forwardedFor: undefined };
+    this.#connections.set(overrideProperties(socket, { remoteAddress: peer.address, encrypted: false }), connection);
+    return connection;
   }
 }
 
@@ -179,28 +216,30 @@ function withAddress(socket: Socket, remoteAddress: string | undefined): Socket 
   });
 }
 
-/** `write` and `end` call `writeHead` if the program has not. */
-function untilHeadersSent(response: ServerResponse): Promise<void> {
+/** Calls `run` with the headers, or when the client has gone. `write` and `end` call `writeHead` if the program has not. */
+function onceAnswered(response: ServerResponse, run: () => void): void {
   const writeHead = response.writeHead.bind(response);
-  return new Promise((resolve) => {
-    response.writeHead = (...args: readonly unknown[]) => {
-      resolve();
-      return Reflect.apply(writeHead, undefined, args) as ServerResponse;
-    };
-  });
+  let hasRun = false;
+  const runOnce = (): void => {
+    if (!hasRun) run();
+    hasRun = true;
+  };
+  response.on("close", runOnce);
+  response.writeHead = (...args: readonly unknown[]) => {
+    runOnce();
+    return Reflect.apply(writeHead, undefined, args) as ServerResponse;
+  };
 }
 
 /**
- * Counts the bytes of a body of unknown length as they arrive. Beyond the limit, the program gets no more of it. The
- * rest is read and discarded, because a paused socket would not notice that the client has closed it.
+ * Counts the bytes of a body as they arrive. Beyond the limit, the program gets no more of it. The rest is read and
+ * discarded, because a paused socket would not notice that the client has closed it.
  */
-function limitBody(request: IncomingMessage, maxBytes: number, onTooLarge: () => void): void {
+function countBody(request: IncomingMessage, upload: Upload, onTooLarge: () => void): void {
   const push = request.push.bind(request);
-  let bytes = 0;
   request.push = (chunk: Uint8Array | null, encoding) => {
-    if (bytes > maxBytes) return true;
-    bytes += chunk?.length ?? 0;
-    if (bytes <= maxBytes) return push(chunk, encoding);
+    if (upload.isTooLarge) return true;
+    if (upload.add(chunk?.length ?? 0)) return push(chunk, encoding);
     onTooLarge();
     return true;
   };

@@ -78,7 +78,7 @@ function propertyOf(value: unknown, name: string): unknown {
 function methodOf(value: unknown, name: string): Callable | undefined {
   if (typeof propertyOf(value, name) !== "function") return undefined;
   // The method is looked up for each call, because a framework may replace it.
-  return (...args) => Reflect.apply(Reflect.get(value as object, name) as Callable, value, args);
+  return (...args) => (value as Record<string, Callable>)[name]?.(...args);
 }
 
 function isPlainObject(value: unknown): value is ModuleExports {

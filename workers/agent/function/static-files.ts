@@ -5,6 +5,7 @@ import { readdirSync } from "node:fs";
 import { join, relative } from "node:path";
 import { promisify } from "node:util";
 import { brotliCompress, constants, gzip } from "node:zlib";
+import { isRead } from "./client-request.ts";
 
 const COMPRESSIBLE_TYPE = /^text\/|json|javascript|xml|wasm|font\/[ot]tf/;
 /** Smaller files gain nothing, and larger ones would need too much of the function's memory. */
@@ -140,10 +141,6 @@ function memoize<Value>(
   if (!cache.has(key)) value.catch(() => cache.delete(key));
   cache.set(key, value);
   return value;
-}
-
-function isRead({ method }: Request): boolean {
-  return method === "GET" || method === "HEAD";
 }
 
 function pathOf({ url }: Request): string | undefined {
