@@ -11,7 +11,7 @@ import type { Claims } from "../../src/ports/signer.ts";
 import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
-import { NodeSession } from "../../src/coordinator/sessions/node-session.ts";
+import { NodeSession, type SessionContext } from "../../src/coordinator/sessions/node-session.ts";
 import { RoutesUpdateCache } from "../../src/coordinator/documents/routes-updates.ts";
 import { createTrust, type AgentAuth } from "../../src/coordinator/keys/trust.ts";
 import { type FakeClock } from "../fakes/fake-clock.ts";
@@ -73,7 +73,14 @@ export class CoordinatorSide {
   connect(world: AgentWorld, prepare: (link: Link) => void = () => {}): { link: Link; opening: Promise<NodeSession> } {
     const link = createLink();
     prepare(link);
-    const opening = NodeSession.open(this.node, link.coordinator, {
+    const opening = NodeSession.open(this.node, link.coordinator, this.context);
+    opening.catch(() => {});
+    world.core.accept(link.agent);
+    return { link, opening };
+  }
+
+  get context(): SessionContext {
+    return {
       clock: this.#clock,
       log: silentLog,
       trust: this.trust,
@@ -104,10 +111,7 @@ export class CoordinatorSide {
         onClosed: (_, reason) => void this.closed.push(reason),
         onRefused: (_, message) => void this.forked.push(message),
       },
-    });
-    opening.catch(() => {});
-    world.core.accept(link.agent);
-    return { link, opening };
+    };
   }
 
   get trust(): AgentAuth {

@@ -121,7 +121,7 @@ export class NodeSession {
     this.#context = context;
   }
 
-  /** Opens a session on a new stream. Closes the stream if the handshake fails. */
+  /** Opens a session on a new stream. Closes the stream if the handshake fails. The result may be closed already. */
   static async open(node: Node, stream: ControlStream, context: SessionContext): Promise<NodeSession> {
     const session = new NodeSession(node, stream, context);
     const reader = new HandshakeReader(stream, context.clock, leaseMsOf(node));
@@ -149,9 +149,11 @@ export class NodeSession {
       },
       (reason) => session.#markClosed(reason),
     );
-    if (session.#closeReason !== undefined)
-      throw new DavitError("unavailable", `cannot connect: ${session.#closeReason}`);
     return session;
+  }
+
+  get closeReason(): string | undefined {
+    return this.#closeReason;
   }
 
   async #provesOtherEpoch(proof: string | undefined): Promise<boolean> {

@@ -277,6 +277,11 @@ export class Sessions {
   /** Opens a session on a stream and closes the node's previous session. The agent closes the previous session too. */
   async #openSession(connection: NodeConnection, stream: ControlStream): Promise<void> {
     const session = await NodeSession.open(connection.node, stream, this.#context);
+    if (session.closeReason !== undefined) {
+      // Its report may have overwritten a newer one of the open session. An agent repeats that only in a new handshake.
+      connection.session?.close("an overlapping connection has ended");
+      throw new DavitError("unavailable", `cannot connect: ${session.closeReason}`);
+    }
     if (this.#isStopped || this.#connections.get(connection.node.id) !== connection)
       return session.close("the session is no longer needed");
     const pauseReason = this.#input.pauseReason();

@@ -1,0 +1,46 @@
+// Tests what the coordinator does when two connections to one node overlap. The test plays the agents.
+
+import { expect, test } from "vitest";
+import { Sessions } from "../../../src/coordinator/sessions/sessions.ts";
+import { type AgentFrame, HANDSHAKE_VERSION } from "../../../src/core/protocol/frames.ts";
+import { CoordinatorSide, createKeys } from "../../agent/coordinator-side.ts";
+import { createLink, type Link, until } from "../../agent/link.ts";
+import { nodeId, nodes } from "../../core/place/placing.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+
+const WELCOME = { type: "welcome", node: {}, tasks: [], assignmentHashes: {} } as unknown as AgentFrame;
+
+test("a late report from a replaced connection ends the open session, so that the agent reports again", async () => {
+  const clock = new FakeClock();
+  const { context } = new CoordinatorSide(await createKeys(), [{ epoch: 1, nonce: "one" }], clock);
+  const { state } = nodes(2);
+  const links: Link[] = [];
+  const sessions = new Sessions({
+    dialer: {
+      async openControlStream({ id }) {
+        const link = createLink();
+        link.agent.send({ type: "challenge", protocol: HANDSHAKE_VERSION, nodeId: id, nonce: "n" } as AgentFrame);
+        // The first connection is the slow one.
+        if (links.push(link) > 1) link.agent.send(WELCOME);
+        return link.coordinator;
+      },
+    },
+    random: { bytes: (length) => new Uint8Array(length), fraction: () => 0 },
+    reconnectMs: () => 0,
+    state: () => state,
+    context: { ...context, trust: { ...context.trust, checkWelcome: async () => {} } },
+    onConnected: () => {},
+    pauseReason: () => undefined,
+  });
+  sessions.sync();
+  await clock.advance(1);
+  await until("n2 is connected", () => sessions.isOpen(nodeId("n2")));
+  expect(await sessions.probeThrough(nodeId("n1"))).toBe(true);
+  const [slow, , probe] = links;
+  expect(probe?.coordinator.closed).toBeUndefined();
+
+  slow?.agent.send(WELCOME);
+  slow?.agent.send({ type: "refuse", code: "superseded", message: "a newer session replaced it" });
+  await until("the open session ends", () => probe?.coordinator.closed !== undefined);
+  expect(probe?.coordinator.closed).toBe("an overlapping connection has ended");
+});
