@@ -56,10 +56,22 @@ export function unmetDependency(
     const isOnlyOrdered = version.stable || (!required && service.previousVersion !== undefined);
     const isPointless = service.previousVersion !== undefined && hasNothingToStart(world, blocker, dependency);
     if ((isOnlyOrdered || isPointless) && !mustComplete && !isBeingUpdated(world, blocker)) continue;
+    // Edge nodes may be offline for days. Only a first start that requires the dependency waits for them.
+    const isFirstStart = service.previousVersion === undefined && !version.stable;
+    if (!mustComplete && !(required && isFirstStart) && runsOnlyOnOfflineEdgeNodes(world, blocker)) continue;
     const reason = checkDependency(world, blocker, { ...dependency, required });
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
   return undefined;
+}
+
+function liveTasksOf({ state }: World, { id }: Service): readonly Task[] {
+  return [...state.task.values()].filter((task) => task.serviceId === id && task.desired === "running");
+}
+
+function runsOnlyOnOfflineEdgeNodes(world: World, target: Service): boolean {
+  const tasks = isJobMode(target.mode) ? [] : liveTasksOf(world, target);
+  return tasks.length > 0 && tasks.every(({ nodeId }) => isOfflineEdgeNode(world, nodeId));
 }
 
 /** Whether the dependency is global and has no node, or only had to start and has since ended for good. */
@@ -153,13 +165,7 @@ function checkServiceDependency(world: World, target: Service, { condition }: De
   const { state } = world;
   const replicas = desiredReplicas(target);
   if (replicas === 0 || isRunSkipped(target)) return undefined;
-  const liveTasks = [...state.task.values()].filter(
-    (task) => task.serviceId === target.id && task.desired === "running",
-  );
   const tasks = upToDateTasks(state, target).filter(({ desired }) => desired === "running");
-  // Edge nodes may be offline for days, and updates do not wait for them.
-  const isOffline = liveTasks.length > 0 && liveTasks.every(({ nodeId }) => isOfflineEdgeNode(world, nodeId));
-  if (isOffline && condition !== "service_completed_successfully") return undefined;
   const rollout = currentRolloutOf(world, target);
   const failedTasks = tasks.filter((task) => hasFailed(state.taskStatus.get(task.id)));
   const isStuck =
@@ -176,7 +182,7 @@ function checkServiceDependency(world: World, target: Service, { condition }: De
         : { reason: "none of its tasks is healthy yet", hasFailed: isStuck };
     case "service_completed_successfully": {
       const completedTasks = tasks.filter((task) => isCompleted(state, task));
-      const reachableTasks = liveTasks.filter(
+      const reachableTasks = liveTasksOf(world, target).filter(
         (task) => !isOnLostNode(world, task) && !isOfflineEdgeNode(world, task.nodeId),
       );
       const completedCount = slotsOf(completedTasks).size;

@@ -4,6 +4,7 @@
 import { describe, expect, test } from "vitest";
 import type { Dependency, ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { progressView } from "../../../src/api/progress.ts";
+import { templateFor } from "../../fakes/sites.ts";
 import { template, UNTIL_DONE, WorldModel } from "../../fakes/world-model.ts";
 import { nodeId, nodes, waitReasons } from "../place/placing.ts";
 
@@ -49,6 +50,25 @@ function endRun(world: WorldModel, name: string, state: "complete" | "failed"): 
 }
 
 describe("depends_on at the first start", () => {
+  test("a first start waits for a dependency on an offline edge node, and an update does not", () => {
+    const world = nodes(1);
+    const pi = world.edgeNode("pi", "shop");
+    world.deploy("db", one, templateFor("node.site == shop"));
+    deploy(world, "web", "web:1", [dependencyOn("db")]);
+    world.planUntilIdle();
+    expect(world.live("db")[0]?.nodeId).toBe(pi);
+    world.presence.set(pi, "suspect");
+    world.planUntilIdle();
+    expect(placed(world, "web")).toBe(0);
+
+    world.reconnect(pi);
+    world.run(20_000);
+    world.presence.set(pi, "suspect");
+    deploy(world, "web", "web:2", [dependencyOn("db")]);
+    world.run(30_000);
+    expect(images(world, "web")).toEqual(["web:2", "web:2"]);
+  });
+
   test("a new service waits for the first healthy task of its dependency and reports why it waits", () => {
     const world = nodes(2);
     deploy(world, "db", "db:1", [], one, { settleMs: 5_000 });
