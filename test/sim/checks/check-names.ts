@@ -139,6 +139,7 @@ export const EXEMPTIONS = [
   "S14 task counts as stopped",
   "S15 engine down",
   "S15 last serving task",
+  "S16 run left on other edge nodes",
   "L1 nodes obey old data",
   "L3 coordinator busy",
   "L3 heartbeat of an edge node",

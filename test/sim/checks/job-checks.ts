@@ -235,13 +235,29 @@ export class JobChecks extends BaseObserver {
     const service = this.#services.get(run.serviceId);
     const spec = service === undefined ? undefined : this.#specOf(service);
     if (service === undefined || spec === undefined || run.state !== "running" || spec.overlap === "allow") return;
-    const active = [...this.#runs.values()].filter((one) => one.serviceId === run.serviceId && one.state === "running");
+    const active = [...this.#runs.values()]
+      .filter((one) => one.serviceId === run.serviceId && one.state === "running")
+      .filter((one) => !this.#findings.exempts("S16 run left on other edge nodes", this.#isLeftElsewhere(one, run)));
     const isNewest = active.every((one) => one.number <= run.number);
     this.#findings.check(
       "S16 overlapping runs",
       !isNewest || active.length <= 1,
       () => `runs ${active.map((one) => one.number).join(" and ")} of ${service.name} are under way at once`,
     );
+  }
+
+  /** Whether an older run of a global job has work left only on edge nodes that the newer run leaves out. */
+  #isLeftElsewhere(older: JobRun, newer: JobRun): boolean {
+    if (older.number >= newer.number || older.nodeIds === undefined) return false;
+    const done = [...this.#tasks.values()].filter(
+      ({ id, serviceId, run }) => serviceId === older.serviceId && run === older.number && this.#done.has(id),
+    );
+    const isOnEdge = (id: string): boolean => this.#cluster.state.node.get(id)?.edge !== undefined;
+    const leftOut = older.nodeIds.filter((id) => newer.nodeIds?.includes(id) !== true);
+    const isDoneElsewhere = older.nodeIds.every(
+      (id) => leftOut.includes(id) || done.some(({ nodeId }) => nodeId === id),
+    );
+    return leftOut.some(isOnEdge) && isDoneElsewhere;
   }
 
   #checkSuccess(service: Service, run: JobRun): void {
