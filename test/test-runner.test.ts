@@ -24,8 +24,9 @@ test("the release tests run every test file exactly once, and no part is empty",
   expect(steps.filter(({ part, files }) => part.kind === "vitest" && files.length === 0)).toEqual([]);
 });
 
-test("the tools and the unit tests together are all of the check", () => {
-  expect(selectSteps("check", ["tools", "unit"], FILES)).toEqual(selectSteps("check", [], FILES));
+test("the tools and the unit tests together include all of the check", () => {
+  const check = [...selectSteps("check", [], FILES)];
+  expect(selectSteps("check", ["tools", "unit"], FILES)).toEqual(expect.arrayContaining(check));
 });
 
 test("named parts and files run alone, and a name that matches nothing is refused", () => {

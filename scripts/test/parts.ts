@@ -34,16 +34,21 @@ function lab(name: string, config: string, ...patterns: readonly string[]): Vite
   return { ...unit(name, ...patterns), config: `test/config/${config}.ts`, needs: "lab" };
 }
 
-const TOOLS: readonly ProgramPart[] = Object.entries({
-  format: "oxfmt --check",
-  lint: "oxlint",
-  shell: "bun scripts/check-shell.ts",
-  types: "tsc --noEmit",
-  "page-types": "tsc --project src/dashboard/page",
-  unused: "knip --no-progress",
-  "test-only": "knip --no-progress --production --include files,exports,types",
-  methods: "bun scripts/unused-methods.ts",
-}).map(([name, command]) => program(name, command, { isBackground: true }));
+const QUICK_TOOLS: readonly ProgramPart[] = [
+  program("format", "oxfmt --check"),
+  program("lint", "oxlint"),
+  program("shell", "bun scripts/check-shell.ts"),
+  program("types", "tsc --noEmit"),
+  program("page-types", "tsc --project src/dashboard/page"),
+];
+
+/** The searches for unused code need only one core, so they run beside the others. */
+const TOOLS: readonly ProgramPart[] = [
+  ...QUICK_TOOLS,
+  program("unused", "knip --no-progress", { isBackground: true }),
+  program("test-only", "knip --no-progress --production --include files,exports,types", { isBackground: true }),
+  program("methods", "bun scripts/unused-methods.ts", { isBackground: true }),
+];
 
 const SWEEP = "bun scripts/sim.ts --workers 2 --progress --seed new";
 
@@ -53,7 +58,9 @@ export const PARTS: readonly Part[] = [
   // These serve the API, simulate whole clusters, try thousands of random inputs, or start other programs.
   unit(
     "slow-unit",
-    "test/{api,cli,dashboard,docker-api,released,remedies,ssh,store}/**",
+    "test/{api,cli,coordinator,dashboard,docker-api,released,remedies,ssh,store}/**",
+    "test/agent/image-collector.*",
+    "test/core/plan/random-worlds.*",
     "test/sim/*",
     "test/sim/pair/*",
     "test/compose/hostile.*",
@@ -91,7 +98,7 @@ export const PARTS: readonly Part[] = [
 ];
 
 const COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
-  ["check", [...TOOLS.map(({ name }) => name), "unit"]],
+  ["check", [...QUICK_TOOLS.map(({ name }) => name), "unit"]],
   ["test", ["unit", "slow-unit", "root-unit", "browser", "stories"]],
   ["release", PARTS.map(({ name }) => name)],
   ["long", ["seeds", "long", "takeover-upgrade"]],
