@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { seedBlocks, violationsOf } from "../seeds.ts";
 
 describe("a simulated cluster under random faults", () => {
-  test.each(seedBlocks(1, 40))(
+  test.each(seedBlocks(1, 12))(
     "a simulated cluster under random faults keeps every invariant and reaches a steady state (seeds %i to %i)",
     (first, last) => {
       expect(violationsOf(first, last)).toEqual([]);
