@@ -298,12 +298,15 @@ export async function loadWithBundles(
   bundles: Map<string, BundleResult>,
 ): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
-  const unbundledPaths = new Set<string>();
-  const findBundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void unbundledPaths.add(path);
+  const missing = new Map<string, readonly [path: string, start: string | undefined]>();
+  const findBundle = (path: string, start: string | undefined): BundleResult | undefined => {
+    const key = JSON.stringify([path, start]);
+    return bundles.get(key) ?? void missing.set(key, [path, start]);
+  };
   const loadResult = loadStack({ ...input, findBundle });
-  if (unbundledPaths.size === 0) return loadResult;
-  const { bundleWithFiles } = await import("./function/files-bundle.ts");
-  for (const path of unbundledPaths) bundles.set(path, await bundleWithFiles(path, cwd));
+  if (missing.size === 0) return loadResult;
+  const { prepareFunction } = await import("./function/built/prepare.ts");
+  for (const [key, [path, start]] of missing) bundles.set(key, await prepareFunction(path, cwd, start));
   return loadStack({ ...input, findBundle });
 }
 

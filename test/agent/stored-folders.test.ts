@@ -123,7 +123,10 @@ test.each([
   ["a set-user-ID file", [entry("a", { mode: 0o4755 })]],
   ["a file beyond its layer", [entry("a", { offset: 150 * MIB })]],
   ["an unknown layer", [entry("a", { layer: 1 })]],
-  ["files of more than 200 MiB", ["a", "b"].map((path) => entry(path, { sizeBytes: 150 * MIB }))],
+  [
+    "files of more than 1 GiB",
+    ["a", "b", "c", "d", "e", "f", "g"].map((path) => entry(path, { sizeBytes: 150 * MIB })),
+  ],
 ])("an index with %s is refused", (_, entries) => {
   const layers = [{ digest: "sha256:0", sizeBytes: 150 * MIB }];
   expect(decodeIndex(Buffer.from(JSON.stringify([entry("a")])), layers)).toHaveLength(1);
@@ -132,7 +135,7 @@ test.each([
 
 test("the largest folder fits the layers of an image", () => {
   const bytes = new Uint8Array(MIB);
-  const large = Array.from({ length: 200 }, (_, index): LocalEntry => ({
+  const large = Array.from({ length: 260 }, (_, index): LocalEntry => ({
     kind: "file",
     path: `large${index}`,
     mode: 0o444,

@@ -52,7 +52,7 @@ export async function load(files: Files, target: string, flags: FunctionFlags = 
       throw new Error(renderError(error, false));
     },
   );
-  return { services: stack.services, bundle: bundles.get(path), said: cli.stderr };
+  return { services: stack.services, bundle: [...bundles.values()][0], said: cli.stderr };
 }
 
 export class RunningFunction {

@@ -28,6 +28,8 @@ export type BundleResult = Bundle & {
    * one bundle.
    */
   readonly isEarlierForm?: boolean;
+  /** Says what runs, for a project that is sent as it is. */
+  readonly summary?: string;
   /** Absent if there are problems. */
   readonly analysis?: BundleAnalysis;
 };
@@ -63,7 +65,7 @@ export type ModulePaths = {
 const WITHOUT_MACROS = { macros: false } as const;
 
 const NO_ENTRY =
-  "has no entry file, such as index.ts or server.js: name the file, also for one in api/, or set main in package.json or in the Wrangler file";
+  "has no entry file, such as index.ts or server.js: name the file, also for one in api/, or set main in package.json or in the Wrangler file. For a built project, name its server with --start FILE, or deploy the folder of its static pages";
 const NO_HANDLER =
   'has no default export and starts no HTTP server: write export default { fetch: (request) => new Response("hello") }';
 

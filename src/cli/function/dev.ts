@@ -10,6 +10,7 @@ import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "../../core/model/function
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";
+import { runBuildScript } from "./built/build.ts";
 import type { BundleResult } from "./bundle.ts";
 import { codeOf, LocalFiles } from "./files-dev.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
@@ -36,6 +37,7 @@ export async function runFunctionLocally(
   port: number,
   isScheduled: boolean,
 ): Promise<void> {
+  if (source.flags.build === true) await runBuildScript(context, source.path);
   const localFunction = new LocalFunction(context, source);
   const abortController = new AbortController();
   const removeInterruptListener = context.onInterrupt(() => abortController.abort());
@@ -105,18 +107,19 @@ class LocalFunction {
     for (const file of [path, ...this.#changeTimes.keys()]) this.#changeTimes.set(file, changeTimeOf(file));
     try {
       const { stack } = await loadFunction(this.#context, this.#source, bundles);
+      const [bundle] = bundles.values();
       const [service, job] = stack.services;
       const { env = {}, mounts } = service?.template.container ?? {};
-      for (const file of this.#files.update(bundles.get(path)?.project))
+      for (const file of this.#files.update(bundle?.project))
         if (!this.#changeTimes.has(file)) this.#changeTimes.set(file, changeTimeOf(file));
       return {
-        files: codeOf(bundles.get(path), env),
+        files: codeOf(bundle, env),
         env,
         mounts,
         cron: job?.job?.schedule?.cron ?? "",
       };
     } finally {
-      const sources = bundles.get(path)?.sources ?? [];
+      const sources = [...bundles.values()].flatMap((bundle) => bundle.sources);
       const envFiles = (flags.envFile ?? []).map((file) => resolve(this.#context.cwd, file));
       const projectFiles = sources.filter((file) => !file.includes("/node_modules/"));
       // Folders are watched too, because they change when a missing file or package appears.

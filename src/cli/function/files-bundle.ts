@@ -11,15 +11,13 @@ import { type BundleAnalysis, bundleFunction, type BundleResult, type ModulePath
 import { PATH_PLACEHOLDERS, usesOwnPath, withModulePaths } from "./files-rules.ts";
 import { collectFiles, ownSourcesOf, type Project, projectRootOf } from "./files.ts";
 import { isInPackage } from "./packages-rules.ts";
-import { isFolder, readProject } from "./project.ts";
+import { hasFinishedPage, isFolder, readProject } from "./project.ts";
 import { findUnbundled } from "./unbundled.ts";
 import { findProjectWrites, writesOutsideData } from "./writes.ts";
 
 type Collection = { readonly files: CollectedFiles; readonly code: BundleResult["files"] };
 
 const SITE_CODE = "export default { fetch: (request, env) => env.ASSETS.fetch(request) };\n";
-/** Matches the index.html of a project for a tool such as Vite. No browser could run its scripts. */
-const UNBUILT_PAGE = /<script\b[^>]*\bsrc=["']?(?:[^"'\s>]+\.(?:tsx?|jsx)|\/src\/main\.js)["'\s>]|%PUBLIC_URL%/;
 
 /** `path` is absolute. Messages name files relative to `cwd`. */
 export async function bundleWithFiles(path: string, cwd: string): Promise<BundleResult> {
@@ -82,15 +80,15 @@ export const ${LOADED_EXPORTS} = await import(path);
 `;
 }
 
-function bundleOf(code: string): BundleResult["files"] {
+export function bundleOf(code: string): BundleResult["files"] {
   return new Map([[`${BUNDLE_MAIN}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(code)]]);
 }
 
-function siteBundle(
+export function siteBundle(
   root: string,
   ownAssets: FunctionProject["assets"],
 ): Pick<BundleResult, "files" | "problems" | "project"> {
-  if (ownAssets === undefined && UNBUILT_PAGE.test(readFileSync(join(root, "index.html"), "utf8"))) {
+  if (ownAssets === undefined && !hasFinishedPage(root)) {
     const message = "its index.html is not built yet: build the site, and deploy the result, such as the folder dist";
     return { files: new Map(), problems: [{ message }] };
   }
@@ -104,7 +102,7 @@ function siteBundle(
   return { files: code, problems: [], project: functionProject(root, settings, collect) };
 }
 
-function functionProject(
+export function functionProject(
   root: string,
   settings: Pick<FunctionProject, "assets" | "writes" | "isEarlierForm">,
   collect: (request: FileRequest) => Collection,

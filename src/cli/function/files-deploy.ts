@@ -1,7 +1,7 @@
 // Loads a function for `davit function deploy`, and compares its files and data with those of the deployed version.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { FILES_FOLDER, functionHas, WHOLE_FOLDER } from "../../core/model/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, functionHas, WHOLE_FOLDER } from "../../core/model/function-files.ts";
 import { functionStackName } from "../../core/model/function.ts";
 import type { ContainerSpec, StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
@@ -9,27 +9,47 @@ import { FILES_PROBLEM } from "./files-rules.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 import { isFolder } from "./project.ts";
 
-/**
- * Loads a function. If it is given as a single file and its deployed version has no uploaded project files, the new
- * version gets none either, unless a flag asks for them. Errors in the sources are reported before the coordinator is
- * asked.
- */
+/** Loads a function in the form of its deployed version. Errors in the sources are reported also without a coordinator. */
 export async function loadForDeployment(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
-  const { name, path, flags } = source;
-  const first = await loadFunction(context, source).catch((error: unknown) => {
-    if (error instanceof DavitError && error.details.some(({ message }) => message.startsWith(FILES_PROBLEM)))
-      return error;
+  if (source.flags.build === true) await (await import("./built/build.ts")).runBuildScript(context, source.path);
+  const result = await (isFolder(source.path) ? loadFolder : loadFile)(context, source);
+  const files = filesOf(result.stack);
+  if (files !== undefined) printInfo(context, `files that come along: ${files}`);
+  return result;
+}
+
+/** Without --start, a folder starts as its deployed version does. */
+async function loadFolder(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
+  const { name, flags } = source;
+  const deployed = await findDeployedContainer(context, name).catch(async (error: unknown) => {
+    await loadFunction(context, source);
     throw error;
   });
+  const start = flags.start ?? deployed?.env[FILE_VARIABLES.start];
+  if (start !== undefined) return await loadFunction(context, { ...source, flags: { ...flags, start } });
+  const first = deployed === undefined ? await loadFunction(context, source).catch(returnFilesProblem) : undefined;
+  if (first !== undefined && !(first instanceof DavitError)) return first;
+  // A folder that cannot be sent whole, for example because of its size, may still fit into a bundle.
+  return await loadFunction(context, { ...source, flags: { ...flags, staysBundled: true } });
+}
+
+function returnFilesProblem(error: unknown): DavitError {
+  if (error instanceof DavitError && error.details.some(({ message }) => message.startsWith(FILES_PROBLEM)))
+    return error;
+  throw error;
+}
+
+/** If the deployed version has no uploaded project files, the new one gets none either, unless a flag asks for them. */
+async function loadFile(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
+  const { name, flags } = source;
+  const first = await loadFunction(context, source).catch(returnFilesProblem);
   const deployed = await findDeployedContainer(context, name);
-  const asksForFiles = (flags.files ?? flags.assets ?? flags.data) !== undefined || isFolder(path);
+  const asksForFiles = (flags.files ?? flags.assets ?? flags.data) !== undefined;
   const staysWithoutFiles = deployed !== undefined && !functionHas(deployed, "files") && !asksForFiles;
   const hasFiles = first instanceof DavitError || filesOf(first.stack) !== undefined;
   const result =
     staysWithoutFiles && hasFiles ? await loadFunction(context, { ...source, flags: { ...flags, files: [] } }) : first;
   if (result instanceof DavitError) throw result;
-  const files = filesOf(result.stack);
-  if (files !== undefined) printInfo(context, `files that come along: ${files}`);
   return result;
 }
 

@@ -2,13 +2,14 @@
 // not be uploaded is missing here too, and the function cannot change the project. In place of a data volume, the
 // function uses the project's folder `data`.
 
-import { chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { FunctionProject } from "../../compose/x-davit/function-files.ts";
 import type { Bundle } from "../../compose/x-davit/function.ts";
-import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
+import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES } from "../../core/model/function-files.ts";
 import type { ContainerSpec } from "../../core/model/service-spec.ts";
 import type { LocalEntry } from "../../core/model/stored-folder.ts";
+import { isInPackage } from "./packages-rules.ts";
 
 type Variables = Readonly<Record<string, string>>;
 
@@ -25,6 +26,7 @@ export class LocalFiles {
   readonly #folder: string;
   #entries: readonly LocalEntry[] = [];
   #copiedEntries: readonly LocalEntry[] = [];
+  #caches: readonly string[] = [];
   #root = "";
 
   /** `folder` is the place for the copy. */
@@ -35,10 +37,11 @@ export class LocalFiles {
   /** Remembers which files to copy, after the function has loaded successfully. Returns the paths to watch. */
   update(project: FunctionProject | undefined): readonly string[] {
     this.#entries = project?.collectedEntries() ?? [];
+    this.#caches = project?.asIs?.caches ?? [];
     this.#root = project?.root ?? "";
     return [
       this.#root,
-      ...this.#entries.flatMap(({ source, path }) => (path.startsWith(PACKAGES_FOLDER) ? [] : (source ?? []))),
+      ...this.#entries.flatMap(({ source }) => (source === undefined || isInPackage(source) ? [] : source)),
     ];
   }
 
@@ -49,6 +52,7 @@ export class LocalFiles {
       const path = join(this.#folder, entry.path);
       if (entry.kind === "directory") mkdirSync(path, { recursive: true });
       else if (entry.kind === "file") writeFileSync(path, entry.read(), { mode: entry.mode });
+      else symlinkSync(entry.to === DATA_FOLDER ? join(this.#root, DATA_LINK) : entry.to, path);
     }
     this.#copiedEntries = this.#entries;
     this.#setDirectoryModes(0o555);
@@ -72,6 +76,6 @@ export class LocalFiles {
 
   #setDirectoryModes(mode: number): void {
     for (const { kind, path } of this.#copiedEntries)
-      if (kind === "directory") chmodSync(join(this.#folder, path), mode);
+      if (kind === "directory" && !this.#caches.includes(path)) chmodSync(join(this.#folder, path), mode);
   }
 }

@@ -1,10 +1,16 @@
 // Defines the flags for a function's files and data, and converts them to Compose keys. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
+import { START_AUTO } from "../../core/model/function-files.ts";
 import { stringFlag } from "./string-flag.ts";
 
 /** Flags shared with `davit function dev`. */
 export const FILE_FLAGS = {
+  build: { kind: "boolean", optional: true, withNegated: false, brief: "run the project's build script first" },
+  start: stringFlag(
+    "COMMAND",
+    "start the folder with this file or command. auto: by its start script or framework (default); bundle: bundle it",
+  ),
   files: {
     ...stringFlag(
       "PATH",
@@ -28,6 +34,10 @@ export const BACKUP_FLAGS = {
 } as const;
 
 export type FileFlags = {
+  readonly build?: boolean;
+  readonly start?: string;
+  /** Does not come from the user. It means that the deployed version is bundled. */
+  readonly staysBundled?: boolean;
   /**
    * An empty list does not come from the user. It means that the deployed version has no files, and that the new
    * version gets none either.
@@ -53,12 +63,13 @@ export const FILE_FLAG_BY_KEY = {
 } as const;
 
 /** Returns the keys for `x-davit.function`. Throws `invalid_input`. */
-export function functionFileKeys({ files = ["auto"], assets, fallback, data }: FileFlags): object {
+export function functionFileKeys({ files = ["auto"], assets, fallback, data, start, staysBundled }: FileFlags): object {
   if (files.includes("none") && files.length > 1)
     throw new DavitError("invalid_input", "--files none cannot be combined with other --files", {
       hint: "to send the paths that you name, leave out --files none",
     });
   return {
+    start: start ?? (staysBundled === true || files.includes("none") ? undefined : START_AUTO),
     files: files.length === 0 ? undefined : !files.includes("none") && files.filter((path) => path !== "auto"),
     assets: (assets ?? fallback) === undefined ? undefined : { folder: assets, fallback },
     data: data === true ? VOLUME_KEY : undefined,

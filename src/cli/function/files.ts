@@ -9,7 +9,12 @@ import { formatPathList } from "../../compose/spec/local-mounts.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
 import { DATA_LINK, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
-import { type LocalEntry, MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../../core/model/stored-folder.ts";
+import {
+  type FolderLimits,
+  type LocalEntry,
+  MAX_STORED_FOLDER_BYTES,
+  MAX_STORED_FOLDER_ENTRIES,
+} from "../../core/model/stored-folder.ts";
 import { FILES_PROBLEM, findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
@@ -26,10 +31,11 @@ export type Project = {
 /** Folders that hold a project's code, and are not projects themselves. */
 const CODE_FOLDER = /^(src|dist|build|out|lib|bin|app|api|server|backend|functions|worker)$/;
 /** A database that the code opens by name is most likely the developer's own, and would be read-only in the cluster. */
-const DATABASE_FILE = /\.(db|sqlite3?)(-wal|-shm|-journal)?$/i;
+export const DATABASE_FILE = /\.(db|sqlite3?)(-wal|-shm|-journal)?$/i;
 /** The folder in the upload for assets that lie outside the project. */
 const OUTSIDE_ASSETS = "davit-assets";
-const MAX_KEY_FILE_BYTES = 64 * 1024;
+export const MAX_KEY_FILE_BYTES = 64 * 1024;
+const BUNDLE_LIMITS: FolderLimits = { bytes: MAX_STORED_FOLDER_BYTES, entries: MAX_STORED_FOLDER_ENTRIES };
 
 /** Returns the project folder of an entry file: its own folder, or the one above folders such as `src`. */
 export function projectRootOf(entry: string): string {
@@ -48,8 +54,8 @@ export function ownSourcesOf({ root, sources }: Project): readonly string[] {
 }
 
 /** Never throws: a file that cannot be read, or an exceeded size limit, is returned in `problems`. */
-export function collectFiles(project: Project, request: FileRequest): CollectedFiles {
-  const collector = new Collector(project.root, request.hasData);
+export function collectFiles(project: Project, request: FileRequest, limits = BUNDLE_LIMITS): CollectedFiles {
+  const collector = new Collector(project.root, request.hasData, limits);
   try {
     const assets = request.assets === undefined ? undefined : collector.addAssets(request.assets);
     for (const path of request.paths) collector.addListed(path);
@@ -88,6 +94,7 @@ function addReferencedFiles(collector: Collector, project: Project): void {
 class Collector {
   readonly #root: string;
   readonly #hasData: boolean;
+  readonly #limits: FolderLimits;
   readonly #entries = new Map<string, LocalEntry>();
   readonly #names = new Set<string>();
   readonly #warnings = new Set<string>();
@@ -95,7 +102,8 @@ class Collector {
   readonly #keptFolders = new Set<string>();
   #bytes = 0;
 
-  constructor(root: string, hasData: boolean) {
+  constructor(root: string, hasData: boolean, limits: FolderLimits) {
+    this.#limits = limits;
     this.#root = root;
     this.#hasData = hasData;
   }
@@ -219,9 +227,9 @@ class Collector {
     if (this.#entries.has(target)) return;
     this.#addDirectory(dirname(target));
     this.#bytes += size;
-    if (this.#bytes > MAX_STORED_FOLDER_BYTES)
+    if (this.#bytes > this.#limits.bytes)
       throw new Error(
-        `with ${target} they have more than ${MAX_STORED_FOLDER_BYTES / 1_048_576} MiB. Put large files into a volume`,
+        `with ${target} they have more than ${this.#limits.bytes / 1_048_576} MiB. Put large files into a volume`,
       );
     this.#put({
       kind: "file",
@@ -241,8 +249,8 @@ class Collector {
 
   #put(entry: LocalEntry): void {
     this.#entries.set(entry.path, entry);
-    if (this.#entries.size > MAX_STORED_FOLDER_ENTRIES)
-      throw new Error(`with ${entry.path} there are more than ${MAX_STORED_FOLDER_ENTRIES} files and folders`);
+    if (this.#entries.size > this.#limits.entries)
+      throw new Error(`with ${entry.path} there are more than ${this.#limits.entries} files and folders`);
   }
 
   /** Whether a file must not be uploaded. For a symbolic link, the link's target is checked too. */

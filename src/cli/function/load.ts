@@ -37,8 +37,8 @@ export async function loadFunction(
   const { stack, merged, folders = [], problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
-  const entry = bundles.get(path)?.sources[0];
-  if (stack !== undefined && entry !== undefined) describeProject(context, { name, path, flags }, entry);
+  const [bundle] = bundles.values();
+  if (stack !== undefined && bundle !== undefined) describeProject(context, { name, path, flags }, bundle);
   // Empty the parsed Compose tree, so that the coordinator's errors do not point to lines of the generated
   // Compose file, which the user has never seen.
   if (stack !== undefined && merged !== undefined) return { stack, folders, merged: { ...merged, entries: new Map() } };
@@ -52,8 +52,13 @@ export async function loadFunction(
 }
 
 /** Says which file of a folder runs, and names a file of variables that the user may expect to be read. */
-function describeProject(context: CliContext, { path, flags }: FunctionSource, entry: string): void {
-  if (isFolder(path) && SOURCE_FILE_PATTERN.test(entry))
+function describeProject(
+  context: CliContext,
+  { path, flags }: FunctionSource,
+  { summary, sources: [entry = ""] }: BundleResult,
+): void {
+  if (summary !== undefined) printInfo(context, summary);
+  else if (isFolder(path) && SOURCE_FILE_PATTERN.test(entry))
     printInfo(context, `the function's entry is ${relative(context.cwd, entry)}`);
   if (flags.envFile !== undefined) return;
   const file = [projectFolderOf(path), isFolder(path) ? path : dirname(path)]

@@ -13,10 +13,16 @@ export type PackageFiles = {
   readonly files: readonly PackageFile[];
   /** Undefined if the packages run on any architecture. */
   readonly architectures: readonly Architecture[] | undefined;
+  /** The packages that come along although their native addon cannot run. */
+  readonly unusable: readonly string[];
 };
 
 type Names = Readonly<Record<string, unknown>>;
 type Manifest = {
+  readonly main?: string;
+  readonly bin?: string | Names;
+  readonly scripts?: Names;
+  readonly devDependencies?: Names;
   readonly dependencies?: Names;
   readonly optionalDependencies?: Names;
   readonly peerDependencies?: Names;
@@ -28,7 +34,11 @@ type Manifest = {
  * A package that still has to be added to the upload. `parents` are the paths, in the upload, of the packages whose
  * node_modules may hold it, the nearest first.
  */
-type PendingPackage = InstalledPackage & { readonly parents: readonly string[]; readonly isOptional: boolean };
+type PendingPackage = InstalledPackage & {
+  readonly parents: readonly string[];
+  readonly isOptional: boolean;
+  readonly mayBeUnused: boolean;
+};
 
 const ARCHITECTURES: readonly Architecture[] = ["amd64", "arm64"];
 /** Matches the packages that contain one platform's build of another package, such as @img/sharp-linux-x64. */
@@ -52,14 +62,24 @@ export function readManifest(folder: string): Manifest {
 
 /**
  * `projectFolder` has the package.json that lists the optional peer dependencies to include. Throws if a package cannot
- * run.
+ * run, unless only `extras` need it: the program may never load those.
  */
-export function listPackageFiles(roots: readonly InstalledPackage[], projectFolder: string): PackageFiles {
+export function listPackageFiles(
+  roots: readonly InstalledPackage[],
+  projectFolder: string,
+  extras: readonly InstalledPackage[] = [],
+): PackageFiles {
   const wantedPeers = readManifest(projectFolder).dependencies ?? {};
   const placed = new Map<string, string>();
   const files: PackageFile[] = [];
   let architectures = ARCHITECTURES;
-  const queue = roots.map((root): PendingPackage => ({ ...root, parents: [], isOptional: false }));
+  const unusable: string[] = [];
+  const queue = [...roots, ...extras].map((root, index): PendingPackage => ({
+    ...root,
+    parents: [],
+    isOptional: false,
+    mayBeUnused: index >= roots.length,
+  }));
   for (const request of queue) {
     const place = chooseUploadPath(request, placed);
     if (place === undefined) continue;
@@ -67,7 +87,8 @@ export function listPackageFiles(roots: readonly InstalledPackage[], projectFold
     const paths = listFiles(request.folder, "");
     const supported = architecturesOf(request.folder, manifest, paths);
     if (request.isOptional && (supported.length === 0 || !isForLinux(manifest))) continue;
-    if (!request.isOptional) architectures = architectures.filter((each) => supported.includes(each));
+    if (request.mayBeUnused && supported.length === 0) unusable.push(request.name);
+    else if (!request.isOptional) architectures = architectures.filter((each) => supported.includes(each));
     if (architectures.length === 0) throw new Error(describeMissingAddon(request.name));
     placed.set(place, request.folder);
     files.push(...paths.map((path) => ({ source: join(request.folder, path), target: `${place}/${path}` })));
@@ -76,11 +97,12 @@ export function listPackageFiles(roots: readonly InstalledPackage[], projectFold
       ...dependenciesOf(request.folder, manifest, wantedPeers).map((each) => ({
         ...each,
         parents,
+        mayBeUnused: request.mayBeUnused,
         isOptional: each.isOptional || request.isOptional,
       })),
     );
   }
-  return { files, architectures: architectures.length === ARCHITECTURES.length ? undefined : architectures };
+  return { files, unusable, architectures: architectures.length === ARCHITECTURES.length ? undefined : architectures };
 }
 
 /**
@@ -104,7 +126,7 @@ function dependenciesOf(
   folder: string,
   manifest: Manifest,
   wantedPeers: Names,
-): readonly Omit<PendingPackage, "parents">[] {
+): readonly Omit<PendingPackage, "parents" | "mayBeUnused">[] {
   const { dependencies = {}, optionalDependencies = {}, peerDependencies, peerDependenciesMeta = {} } = manifest;
   const peers = Object.keys({ ...peerDependencies, ...peerDependenciesMeta }).filter(
     (name) => peerDependenciesMeta[name]?.optional !== true || name in wantedPeers,

@@ -2,7 +2,7 @@
 // configuration of a Cloudflare Worker). For a function that is given as a file, a Wrangler file only causes a warning.
 
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
-import { dirname, join, relative, resolve } from "node:path";
+import { basename, dirname, join, relative, resolve } from "node:path";
 import type { BundleMessage } from "../../compose/x-davit/function.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { findWranglerFile, readWranglerFile, WRANGLER_FILES, type WranglerFile } from "./wrangler.ts";
@@ -28,6 +28,24 @@ const USUAL_ENTRIES = ["server", "index", "main", "app", "worker", "mod"].flatMa
 const STARTS_SERVER = /\.listen\(|\bserve\(/;
 const HANDLES_REQUESTS = /\bnew Response\(|\bResponse\.json\(|\bnew Hono\b|\bexpress\(\)/;
 const EXPORTS_HANDLER = /\bexport\s+default\b|\bmodule\.exports\b|\bexport\s.*\b(?:GET|POST|fetch|routes)\b/;
+/** Matches the index.html of a project for a tool such as Vite. No browser could run its scripts. */
+const UNBUILT_PAGE = /<script\b[^>]*\bsrc=["']?(?:[^"'\s>]+\.(?:tsx?|jsx)|\/src\/main\.js)["'\s>]|%PUBLIC_URL%/;
+const CONFIG_FILE = /(?:^\.|\.config\.)/;
+
+export function looksLikeServer(path: string): boolean {
+  const text = readFileSync(path, "utf8");
+  return STARTS_SERVER.test(text) || HANDLES_REQUESTS.test(text);
+}
+
+export function mayExportHandler(path: string | undefined): boolean {
+  return path !== undefined && EXPORTS_HANDLER.test(readFileSync(path, "utf8"));
+}
+
+/** Whether the folder has an index.html that a browser can show. */
+export function hasFinishedPage(folder: string): boolean {
+  const page = join(folder, "index.html");
+  return existsSync(page) && !UNBUILT_PAGE.test(readFileSync(page, "utf8"));
+}
 
 export function isFolder(path: string): boolean {
   return existsSync(path) && statSync(path).isDirectory();
@@ -96,7 +114,7 @@ function findEntry(folder: string, cwd: string): string | undefined {
     ...programOf(scripts["dev"]),
     ...filesOf(USUAL_ENTRIES),
     ...(ownFiles.length === 1 ? ownFiles : []),
-  ];
+  ].filter((path) => !CONFIG_FILE.test(basename(path)));
   const matching = (pattern: RegExp): string | undefined =>
     candidates.find((path) => pattern.test(readFileSync(path, "utf8")));
   if (existsSync(join(folder, "index.html"))) return matching(STARTS_SERVER) ?? matching(HANDLES_REQUESTS);

@@ -79,7 +79,7 @@ function hasFolderLoader(packageFiles: readonly string[]): boolean {
     .some((texts) => texts.some((text) => text.includes("readdir")) && texts.some(hasComputedLoad));
 }
 
-function runsWithoutBundler(root: string, path: string): boolean {
+export function runsWithoutBundler(root: string, path: string): boolean {
   if (!isSendable(root, path)) return false;
   return path.endsWith(".json") || (/\.[cm]?[jt]s$/.test(path) && !NEEDS_BUNDLER.test(textOf(path)));
 }
@@ -121,7 +121,7 @@ function withImports(root: string, paths: readonly string[]): readonly string[] 
   return [...found].sort();
 }
 
-function resolveIfPossible(specifier: string, folder: string): string | undefined {
+export function resolveIfPossible(specifier: string, folder: string): string | undefined {
   try {
     return Bun.resolveSync(specifier, folder);
   } catch {
@@ -138,7 +138,7 @@ function withManifests(root: string, paths: readonly string[]): readonly string[
   return [...new Set([...paths, ...manifests])];
 }
 
-function packagesNamedBy(sources: readonly string[]): readonly InstalledPackage[] {
+export function packagesNamedBy(sources: readonly string[]): readonly InstalledPackage[] {
   const packages = sources.flatMap((path) =>
     possiblePackageNames(textOf(path)).flatMap((name) => findPackage(name, dirname(path)) ?? []),
   );

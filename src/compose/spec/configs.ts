@@ -144,6 +144,7 @@ export class Configs {
     path: string,
     name: string,
     entries: readonly LocalEntry[],
+    isProject = false,
   ): Pick<FolderMount, "parts" | "image"> | undefined {
     const { reader, hash } = this.#input;
     try {
@@ -151,7 +152,7 @@ export class Configs {
         const parts = this.storeFolder(at, path, name, entries.map(withContents));
         return parts && { parts };
       }
-      const folder = packFolder({ stack: this.#stack, label: name }, entries, hash);
+      const folder = packFolder({ stack: this.#stack, label: name, isProject }, entries, hash);
       this.#packedFolders.set(folder.reference, folder);
       return { parts: [], image: folder.reference };
     } catch (error) {

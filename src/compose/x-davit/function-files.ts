@@ -3,7 +3,8 @@
 // are static files that are served without calling the function. Pure except for reading files.
 
 import { posix } from "node:path";
-import { FILE_VARIABLES, FILES_FOLDER, WHOLE_FOLDER } from "../../core/model/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "../../core/model/function-files.ts";
+import type { Mount } from "../../core/model/mounts.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import type { LocalEntry } from "../../core/model/stored-folder.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
@@ -14,8 +15,14 @@ import { absolutePath } from "../tree/paths.ts";
 import type { BundleMessage } from "./function.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
+/** A cache is in memory, and counts towards the task's limit. */
+const CACHE_BYTES = 32 * 1024 * 1024;
 
 export const FUNCTION_FILE_KEYS: KeyTable = {
+  [`${KEY_PATH}.start`]: keyRow(
+    "davit",
+    "`auto` or a command: the built folder is sent as it is; `bundle`: it is bundled",
+  ),
   [`${KEY_PATH}.files`]: keyRow(
     "davit",
     "true: `public/` and the files that the code names come along; a list adds paths",
@@ -66,6 +73,8 @@ export type FunctionProject = {
   readonly assets: AssetDefaults | undefined;
   /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
   readonly isEarlierForm: boolean;
+  /** Set if the folder is sent as it is. `caches` are the folders among its files that each task can write. */
+  readonly asIs?: { readonly variables: Readonly<Record<string, string>>; readonly caches: readonly string[] };
 };
 
 /**
@@ -78,7 +87,7 @@ export function withFiles(
   { node, path }: { readonly node: ComposeNode; readonly path: string },
   project: FunctionProject,
 ): ServiceSpec | undefined {
-  const { reader, configs } = context;
+  const { reader } = context;
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
   const { entries, names, assets, packages, problems, warnings } = project.collect(request);
@@ -104,23 +113,18 @@ export function withFiles(
       reader.reportProblem(node.at, `${path}.assets.fallback`, `'${fallback}' is not a file in the folder of assets`);
   }
   if (entries.length === 0) return undefined;
-  const contents = configs.storeLocalFolder(node.at, path, spec.name.slice(context.stack.length + 1), entries);
-  if (contents === undefined) return undefined;
+  const label = spec.name.slice(context.stack.length + 1);
+  const mounts = mountsOf(context, { node, path, label }, { entries, names }, project);
   const { container } = spec.template;
   const env = {
     // The bundler sets NODE_ENV only in bundled code, so packages that are uploaded as files need the variable.
     ...(packages === undefined ? {} : { NODE_ENV: "production" }),
+    ...project.asIs?.variables,
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
     ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),
   };
-  const mount = {
-    kind: "folder",
-    name: formatPathList(names).replace(/^\.$/, WHOLE_FOLDER),
-    target: FILES_FOLDER,
-    ...contents,
-  } as const;
   const { placement } = spec.template;
   const platforms = packages?.architectures?.map((architecture) => `linux/${architecture}`) ?? [];
   return {
@@ -128,9 +132,48 @@ export function withFiles(
     template: {
       ...spec.template,
       placement: placement.platforms.length > 0 ? placement : { ...placement, platforms },
-      container: { ...container, env, mounts: [...container.mounts, mount] },
+      container: { ...container, env, mounts: [...container.mounts, ...mounts] },
     },
   };
+}
+
+/** A project's packages are a folder of their own, so that an update of its code neither sends nor unpacks them. */
+function mountsOf(
+  { configs }: ServiceContext,
+  { node, path, label }: { readonly node: ComposeNode; readonly path: string; readonly label: string },
+  { entries, names }: Pick<CollectedFiles, "entries" | "names">,
+  { asIs }: FunctionProject,
+): readonly Mount[] {
+  const prefix = `${PACKAGES_FOLDER}/`;
+  const { own = [], packages = [] } = Object.groupBy(entries, (entry) =>
+    asIs !== undefined && entry.path.startsWith(prefix) ? "packages" : "own",
+  );
+  const mounts: Mount[] = [];
+  const files = configs.storeLocalFolder(node.at, path, label, own, asIs !== undefined);
+  if (files !== undefined)
+    mounts.push({
+      kind: "folder",
+      name: formatPathList(names).replace(/^\.$/, WHOLE_FOLDER),
+      target: FILES_FOLDER,
+      ...files,
+    });
+  const packageFiles =
+    packages.length === 0
+      ? undefined
+      : configs.storeLocalFolder(node.at, path, `${label}/${PACKAGES_FOLDER}`, [
+          { kind: "directory", path: ".", mode: 0o555 },
+          ...packages.map((entry) => ({ ...entry, path: entry.path.slice(prefix.length) })),
+        ]);
+  if (packageFiles !== undefined)
+    mounts.push({
+      kind: "folder",
+      name: PACKAGES_FOLDER,
+      target: `${FILES_FOLDER}/${PACKAGES_FOLDER}`,
+      ...packageFiles,
+    });
+  for (const cache of asIs?.caches ?? [])
+    mounts.push({ kind: "tmpfs", target: `${FILES_FOLDER}/${cache}`, sizeBytes: CACHE_BYTES, mode: 0o1777 });
+  return mounts;
 }
 
 function readRequest(

@@ -55,7 +55,7 @@ export type Bundle = {
 };
 
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
-export type FindBundle = (path: string) => Bundle | undefined;
+export type FindBundle = (path: string, start: string | undefined) => Bundle | undefined;
 
 type Context = ServiceContext & { readonly findBundle: FindBundle | undefined };
 
@@ -103,6 +103,7 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const { reader } = context;
   const map = node.kind === "map" ? reader.section(node, path, FUNCTION_KEY_PATH) : undefined;
   const file = reader.text(map === undefined ? node : get(map, "file"), path) ?? "";
+  reader.text(get(map, "start"), `${path}.start`);
   const timeoutMs = reader.duration(get(map, "timeout"), `${path}.timeout`);
   if (timeoutMs !== undefined && (timeoutMs < TIMEOUT_RANGE_MS.min || timeoutMs > TIMEOUT_RANGE_MS.max))
     reader.reportProblem(node.at, `${path}.timeout`, "must be between 100ms and 1h");
@@ -127,7 +128,7 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
       : bundleMount(
           context,
           file,
-          node.at,
+          node,
           path,
           specWithFiles !== undefined || hasData ? project?.collectedCode() : undefined,
         );
@@ -164,7 +165,7 @@ function writeVariables(
 function findBundleOf({ findBundle, directory, environment }: Context, node: ComposeNode): Bundle | undefined {
   const file = node.kind === "map" ? nodeAt(node, "file") : node;
   if (file?.kind !== "scalar" || file.text === "") return undefined;
-  return findBundle?.(absolutePath(file.text, directory, environment["HOME"]));
+  return findBundle?.(absolutePath(file.text, directory, environment["HOME"]), textAt(node, "start"));
 }
 
 /** Raises the timeout of each route to the function's, unless the route has its own. */
@@ -204,12 +205,13 @@ function textAt(root: ComposeNode, path: string): string | undefined {
 function bundleMount(
   context: Context,
   file: string,
-  at: SourceLocation,
+  node: ComposeNode,
   path: string,
   code: Bundle["files"] | undefined,
 ): FolderMount | undefined {
-  const { reader, configs, directory, environment } = context;
-  const bundle = context.findBundle?.(absolutePath(file, directory, environment["HOME"]));
+  const { reader, configs } = context;
+  const { at } = node;
+  const bundle = findBundleOf(context, node);
   if (bundle === undefined) return reader.reportProblem(at, path, `'${file}' was not bundled`);
   for (const diagnostic of bundle.warnings)
     reader.reportWarning(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);

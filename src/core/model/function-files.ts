@@ -19,6 +19,10 @@ export const WORKING_DIRECTORY = "davit-working-directory";
 /** The subfolder of the deployed files that has the npm packages, if they are not bundled. */
 export const PACKAGES_FOLDER = "node_modules";
 
+/** The values of `x-davit.function.start` that are no command: davit finds the start, or bundles the folder. */
+export const START_AUTO = "auto";
+export const START_BUNDLE = "bundle";
+
 /** Environment variables that configure the runtime. */
 export const FILE_VARIABLES = {
   files: "DAVIT_FUNCTION_FILES",

@@ -25,18 +25,25 @@ export const MAX_STORED_FOLDER_BYTES = 200 * MIB;
 /** The limit for a folder that a Compose file mounts. */
 export const MAX_MOUNTED_FOLDER_BYTES = 100 * MIB;
 export const MAX_STORED_FOLDER_ENTRIES = 20_000;
-/** A node reads the index into memory. This limit allows 800 bytes for each entry. */
-export const MAX_INDEX_BYTES = 16 * MIB;
-/**
- * A file of at least this size gets its own layer. The folder's size limit allows at most 200 such files, so the number
- * of layers stays within MAX_LAYERS.
- */
+export type FolderLimits = { readonly bytes: number; readonly entries: number };
+/** The limits for a function's project with its packages. Nodes unpack nothing larger. */
+export const PROJECT_LIMITS: FolderLimits = { bytes: 1024 * MIB, entries: 150_000 };
+/** A node reads the index into memory. This limit allows 330 bytes for each entry of a project. */
+export const MAX_INDEX_BYTES = 48 * MIB;
+/** A file of at least this size gets its own layer. */
 const OWN_LAYER_BYTES = MIB;
+/** Only this many of the largest files do, so that the number of layers stays within MAX_LAYERS. */
+const MAX_OWN_LAYERS = 200;
 /**
  * Smaller files share this many layers. The hash of a file's path selects its layer, so a changed file changes only one
  * layer.
  */
 const SHARED_LAYERS = 48;
+/**
+ * Each build of a project changes many small files, and so most shared layers. To keep these small, its largest files
+ * get their own layers from a much smaller size on.
+ */
+const PROJECT_OWN_LAYER_BYTES = 32 * 1024;
 const MAX_NAME_CHARS = 100;
 
 /** A file on the user's machine. It is read only when needed, so that a folder is never in memory as a whole. */
@@ -61,7 +68,7 @@ export type PackedFolder = {
 
 /** `hash` returns SHA-256 in hex. Throws if a file cannot be read, or has changed its size. */
 export function packFolder(
-  { stack, label }: { readonly stack: string; readonly label: string },
+  { stack, label, isProject = false }: { readonly stack: string; readonly label: string; readonly isProject?: boolean },
   entries: readonly LocalEntry[],
   hash: (bytes: Uint8Array) => string,
 ): PackedFolder {
@@ -73,7 +80,7 @@ export function packFolder(
     return { digest, sizeBytes: bytes.length };
   };
   const sorted = entries.toSorted((a, b) => (a.path < b.path ? -1 : 1));
-  const groups = groupIntoLayers(sorted, hash);
+  const groups = groupIntoLayers(sorted, hash, isProject ? PROJECT_OWN_LAYER_BYTES : OWN_LAYER_BYTES);
   const locations = new Map<string, FileLocation>();
   for (const [index, files] of groups.entries())
     files.reduce((offset, { path, sizeBytes }) => {
@@ -121,10 +128,13 @@ function concat(parts: readonly Uint8Array[]): Uint8Array {
 function groupIntoLayers(
   entries: readonly LocalEntry[],
   hash: (bytes: Uint8Array) => string,
+  ownLayerBytes: number,
 ): readonly (readonly LocalFile[])[] {
   const files = entries.filter((entry) => entry.kind === "file").filter(({ sizeBytes }) => sizeBytes > 0);
-  const layerOf = ({ path, sizeBytes }: LocalFile): string | number =>
-    sizeBytes >= OWN_LAYER_BYTES ? path : Number.parseInt(hash(utf8(path)).slice(0, 8), 16) % SHARED_LAYERS;
+  const large = files.filter(({ sizeBytes }) => sizeBytes >= ownLayerBytes).sort((a, b) => b.sizeBytes - a.sizeBytes);
+  const ownLayers = new Set(large.slice(0, MAX_OWN_LAYERS).map(({ path }) => path));
+  const layerOf = ({ path }: LocalFile): string | number =>
+    ownLayers.has(path) ? path : Number.parseInt(hash(utf8(path)).slice(0, 8), 16) % SHARED_LAYERS;
   return [...Map.groupBy(files, layerOf).values()];
 }
 
@@ -147,14 +157,14 @@ function toNamePart(text: string): string {
  * or the files are too large together.
  */
 export function decodeIndex(bytes: Uint8Array, layers: readonly ImageBlob[]): readonly IndexEntry[] {
-  const entries = decodeEntries<FileLocation>(bytes, MAX_STORED_FOLDER_ENTRIES, ({ layer, offset, sizeBytes }) => {
+  const entries = decodeEntries<FileLocation>(bytes, PROJECT_LIMITS.entries, ({ layer, offset, sizeBytes }) => {
     const layerBytes = typeof layer === "number" ? (layers[layer]?.sizeBytes ?? -1) : -1;
     return isIntegerUpTo(offset, layerBytes) && isIntegerUpTo(sizeBytes, layerBytes - Number(offset));
   });
-  if (fileBytesOf(entries) <= MAX_STORED_FOLDER_BYTES) return entries;
+  if (fileBytesOf(entries) <= PROJECT_LIMITS.bytes) return entries;
   throw new DavitError(
     "invalid_input",
-    `cannot read a folder's files: they have more than ${MAX_STORED_FOLDER_BYTES / MIB} MiB`,
+    `cannot read a folder's files: they have more than ${PROJECT_LIMITS.bytes / MIB} MiB`,
   );
 }
 

@@ -40,6 +40,7 @@ type Placement = { readonly path: string; readonly source: string; readonly isCo
 
 const WRITE_REMEDY =
   "Add --data (x-davit.function.data) to keep the files that the function writes, or write temporary ones to /tmp";
+const WRITE_ERROR = /\b(?:EROFS|EACCES|SQLITE_CANTOPEN|SQLITE_READONLY|[Uu]nable to open .*database)\b/;
 const PLACED_FILE = ".davit-placed.json";
 const UNFINISHED_FILE = ".davit-unfinished";
 /**
@@ -47,6 +48,8 @@ const UNFINISHED_FILE = ".davit-unfinished";
  * the link's target. Data files are copied so that the program can change them.
  */
 const COPIED_FILE = /\.(?:[cm]?[jt]sx?|jsonl?|txt|csv|log|ya?ml|db|sqlite3?)$/i;
+/** A build such as .next stays off the volume, where pages that it has cached would outlast their version. */
+const HIDDEN_BUILD = /^\.(?!well-known)/;
 
 /** `bundleFolder` is the unpacked bundle. Returns the working directory, which has the bundle's files too. */
 export function createWorkingDirectory(bundleFolder: string, env: Variables, logError: LogError): string {
@@ -68,8 +71,7 @@ export function createWorkingDirectory(bundleFolder: string, env: Variables, log
 
 /** Returns the advice for an error that may come from a write to the working directory. */
 export function adviceForWrite(errorText: string, env: Variables): string | undefined {
-  if (!/\b(?:EROFS|EACCES|SQLITE_CANTOPEN|SQLITE_READONLY)\b/.test(errorText) || FILE_VARIABLES.writesAnywhere in env)
-    return undefined;
+  if (!WRITE_ERROR.test(errorText) || FILE_VARIABLES.writesAnywhere in env) return undefined;
   return `the function's folder is read-only. ${FILE_VARIABLES.data in env ? `Write to its folder ${DATA_LINK}` : WRITE_REMEDY}`;
 }
 
@@ -122,8 +124,10 @@ function mirrorFolders(files: string, folder: string, prefix: string): readonly 
   mkdirSync(join(folder, prefix), { recursive: true });
   return entriesOf(files, prefix).flatMap((entry) => {
     const path = join(prefix, entry.name);
-    if (entry.isDirectory() && path !== PACKAGES_FOLDER) return mirrorFolders(files, folder, path);
-    return [{ path, source: join(files, path), isCopy: COPIED_FILE.test(path) }];
+    if (path === DATA_LINK) return [];
+    if (entry.isDirectory() && entry.name !== PACKAGES_FOLDER && !HIDDEN_BUILD.test(path))
+      return mirrorFolders(files, folder, path);
+    return [{ path, source: join(files, path), isCopy: entry.isFile() && COPIED_FILE.test(path) }];
   });
 }
 

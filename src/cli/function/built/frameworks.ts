@@ -1,0 +1,77 @@
+// Lists where frameworks put their builds, and how these start. This table is all that davit knows about single
+// frameworks. The first row counts whose package the project names and whose file exists.
+
+import type { HashedAssets } from "../../../core/model/function-files.ts";
+
+export type Framework = {
+  readonly packages: readonly string[];
+  /** A file that each build writes: the server's entry, or the index.html of a static site. */
+  readonly file: string;
+  /** The command, if `file` is not the entry. */
+  readonly start?: string;
+  /** Set if the build contains its packages. Only these paths are then sent, each to its place among the files. */
+  readonly only?: Readonly<Record<string, string>>;
+  /** Folders that are not sent, and that each task can write. */
+  readonly caches?: readonly string[];
+  /** Folders of the build that only development needs. */
+  readonly unused?: readonly string[];
+  readonly hashedAssets?: HashedAssets;
+  /** The variable for the server's own URL. Without it, the server expects HTTPS, which `function dev` lacks. */
+  readonly originVariable?: string;
+  readonly isSinglePage?: true;
+  /** What the build needs in order to write `file`. */
+  readonly needs?: string;
+};
+
+const NEXT = {
+  packages: ["next"],
+  caches: [".next/cache", ".next/server/route-cache"],
+  hashedAssets: { folder: ".next/static", urlPath: "/_next/static/" },
+};
+const REMIX = { file: "build/server/index.js", hashedAssets: { folder: "build/client/assets", urlPath: "/assets/" } };
+const NITRO = { file: ".output/server/index.mjs", only: { ".output": ".output" } };
+
+export const FRAMEWORKS: readonly Framework[] = [
+  {
+    ...NEXT,
+    file: ".next/standalone/server.js",
+    only: { ".next/standalone": ".", ".next/static": ".next/static", public: "public" },
+  },
+  { packages: ["next"], file: "out/index.html" },
+  { ...NEXT, file: ".next/BUILD_ID", start: "next start", unused: [".next/dev", ".next/standalone", ".next/trace"] },
+  { ...NITRO, packages: ["nuxt"], hashedAssets: { folder: ".output/public/_nuxt", urlPath: "/_nuxt/" } },
+  { ...NITRO, packages: ["nitro", "nitropack", "vinxi", "@solidjs/start"] },
+  { packages: ["nuxt"], file: ".output/public/index.html" },
+  {
+    packages: ["@sveltejs/kit"],
+    file: "build/index.js",
+    hashedAssets: { folder: "build/client/_app/immutable", urlPath: "/_app/immutable/" },
+    originVariable: "ORIGIN",
+    needs: "@sveltejs/adapter-node or adapter-static",
+  },
+  { packages: ["@sveltejs/kit"], file: "build/index.html" },
+  { ...REMIX, packages: ["@react-router/dev"], start: `react-router-serve ${REMIX.file}` },
+  { ...REMIX, packages: ["@remix-run/dev"], start: `remix-serve ${REMIX.file}` },
+  { packages: ["@react-router/dev", "@remix-run/dev"], file: "build/client/index.html", isSinglePage: true },
+  {
+    packages: ["astro"],
+    file: "dist/server/entry.mjs",
+    hashedAssets: { folder: "dist/client/_astro", urlPath: "/_astro/" },
+    needs: "no adapter, or @astrojs/node in standalone mode",
+  },
+  { packages: ["astro"], file: "dist/index.html" },
+  { packages: ["@nestjs/core"], file: "dist/main.js" },
+  { packages: ["vite", "@vue/cli-service"], file: "dist/index.html", isSinglePage: true },
+  { packages: ["react-scripts"], file: "build/index.html", isSinglePage: true },
+];
+
+/** Where other tools put their builds. */
+export const BUILD_FOLDERS: readonly string[] = ["dist", "build", "out", "_site"];
+
+export function isSite({ file }: Framework): boolean {
+  return file.endsWith(".html");
+}
+
+export function topFolderOf(path: string): string {
+  return path.replace(/\/.*/s, "");
+}

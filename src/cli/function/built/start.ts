@@ -1,0 +1,99 @@
+// Decides how a project starts: by the user's command, by its `start` script, or by the table of frameworks. It only
+// reads files.
+
+import { existsSync } from "node:fs";
+import { basename, join, relative, resolve } from "node:path";
+import { START_AUTO } from "../../../core/model/function-files.ts";
+import { folderContains } from "../files-rules.ts";
+import { findPackage, type InstalledPackage, readManifest } from "../packages.ts";
+import { hasFinishedPage, isFolder, looksLikeServer, mayExportHandler, SOURCE_FILE_PATTERN } from "../project.ts";
+import { type Command, parseCommand } from "./command.ts";
+import { BUILD_FOLDERS, type Framework, FRAMEWORKS, isSite, topFolderOf } from "./frameworks.ts";
+
+/** `entry` is relative to the project. `owner` is the package that has this file. */
+type Program = { readonly entry: string; readonly owner?: InstalledPackage };
+export type Server = Program & {
+  readonly kind: "server";
+  readonly command: Command;
+  readonly framework: Framework | undefined;
+};
+export type Start =
+  | Server
+  | { readonly kind: "site"; readonly framework: Framework }
+  /** The folder is no built project. `missingBuild` says so if it should be one. */
+  | { readonly kind: "none"; readonly missingBuild?: string };
+
+const NO_COMMAND: Command = { words: [], variables: {}, ignored: [] };
+
+/** `guess` is the absolute path of a file that looks like the entry. Throws if the chosen command cannot run. */
+export function findStart(root: string, start: string, guess: string | undefined): Start {
+  const { scripts = {}, dependencies, devDependencies } = readManifest(root);
+  const names = { ...dependencies, ...devDependencies };
+  const known = FRAMEWORKS.filter(({ packages }) => packages.some((name) => name in names));
+  const built = known.filter(({ file }) => existsSync(join(root, file)));
+  const server = (program: Program, command: Command): Server => {
+    const framework =
+      built.find(({ file }) => file === program.entry) ?? built.find((row) => row.only === undefined && !isSite(row));
+    return { kind: "server", ...program, command, framework };
+  };
+  if (start !== START_AUTO) {
+    const command = parseCommand(start, scripts);
+    return server(requireProgram(root, command), command);
+  }
+  const script = parseCommand(typeof scripts["start"] === "string" ? scripts["start"] : "", scripts);
+  const [word = ""] = script.words;
+  const program = findProgram(root, word);
+  if (program !== undefined && program.owner === undefined) return server(program, script);
+  // A package's program comes after the table, because it is often a server for development.
+  const [framework] = built;
+  if (framework !== undefined && !isSite(framework)) {
+    const { words } = parseCommand(framework.start ?? framework.file, {});
+    return server(requireProgram(root, { ...script, words }), { ...script, words });
+  }
+  const hasBuild = "build" in scripts;
+  const namesFile = SOURCE_FILE_PATTERN.test(word) || BUILD_FOLDERS.includes(topFolderOf(join(word)));
+  if (hasBuild && namesFile) return missingBuild({ packages: [], file: join(word) });
+  const guessed = guess && server({ entry: relative(root, guess) }, NO_COMMAND);
+  if (guessed && looksLikeServer(guess)) return guessed;
+  if (framework !== undefined) return { kind: "site", framework };
+  if (hasBuild && known[0] !== undefined) return missingBuild(known[0]);
+  if (hasFinishedPage(root)) return { kind: "none" };
+  const page = BUILD_FOLDERS.map((folder) => `${folder}/index.html`).find((file) => existsSync(join(root, file)));
+  if (page !== undefined && !mayExportHandler(guess)) return { kind: "site", framework: { packages: [], file: page } };
+  if (program !== undefined) return server(program, script);
+  return guessed || { kind: "none" };
+}
+
+function missingBuild({ file, needs }: Framework): Start {
+  const advice = needs === undefined ? "" : `. The project needs ${needs}`;
+  return {
+    kind: "none",
+    missingBuild: `the project is not built: ${topFolderOf(file)} has no server and no site. Run its build script, or add --build${advice}`,
+  };
+}
+
+function requireProgram(root: string, { words: [word = ""] }: Command): Program {
+  const program = findProgram(root, word);
+  if (program !== undefined) return program;
+  throw new Error(
+    `cannot start '${word}': it is neither a file of the project nor a program of its installed dependencies. Install and build the project, or name its server with --start FILE`,
+  );
+}
+
+/** Finds a file as `node WORD` would, or else the program of a production package. */
+function findProgram(root: string, word: string): Program | undefined {
+  if (word === "") return undefined;
+  const { main = "index.js", dependencies = {} } = readManifest(root);
+  const path = resolve(root, word);
+  const file = [path, `${path}.js`, join(path, path === root ? main : "index.js")]
+    .filter((each) => existsSync(each) && !isFolder(each) && folderContains(root, each))
+    .map((each) => relative(root, each))
+    .find((each) => !/^node_modules\/|\.sh$/.test(each));
+  if (file !== undefined) return { entry: file };
+  for (const owner of Object.keys(dependencies).flatMap((name) => findPackage(name, root) ?? [])) {
+    const { bin = {} } = readManifest(owner.folder);
+    const target = (typeof bin === "string" ? { [basename(owner.name)]: bin } : bin)[basename(word)];
+    if (typeof target === "string") return { entry: join("node_modules", owner.name, target), owner };
+  }
+  return undefined;
+}

@@ -1,0 +1,204 @@
+// Tests projects that are sent as they are: how they start, which files come along, and which stay bundled.
+
+import { chmodSync, mkdirSync, symlinkSync, truncateSync, utimesSync } from "node:fs";
+import { join } from "node:path";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { runBuildScript } from "../../src/cli/function/built/build.ts";
+import { parseCommand } from "../../src/cli/function/built/command.ts";
+import { prepareFunction } from "../../src/cli/function/built/prepare.ts";
+import { FILE_VARIABLES } from "../../src/core/model/function-files.ts";
+import { Harness } from "../cli/harness.ts";
+import { type Files, load, start, stopFunctionsAfterEach, writeProject } from "./running.ts";
+
+stopFunctionsAfterEach();
+
+const serving = (answer: string): string => `Bun.serve({ port: 0, fetch: () => new Response(String(${answer})) });`;
+const SERVER = serving("1");
+const KEY = `-----BEGIN PRIVATE KEY-----\n${"A".repeat(64)}`;
+
+function manifest(script: string | undefined, tool = "typescript", more: object = {}): Files {
+  const scripts = { start: script, build: "build" };
+  return { "package.json": JSON.stringify({ scripts, devDependencies: { [tool]: "1" }, ...more }) };
+}
+
+const PLAIN = { ...manifest("node server.js"), "server.js": SERVER };
+
+async function collect(root: string) {
+  const { project } = await prepareFunction(root, root, "auto");
+  const { entries = [], warnings, problems } = project?.collect({ findsFiles: true, paths: [], hasData: false }) ?? {};
+  return { paths: entries.flatMap(({ kind, path }) => (kind === "directory" ? [] : path)).sort(), warnings, problems };
+}
+
+test.each([
+  ["cross-env A='b c' node a.js -q", { words: ["a.js", "-q"], variables: { A: "b c" }, ignored: [] }],
+  ["migrate up&&node -r x a.js | tee", { words: ["a.js"], ignored: ["migrate up", "-r x", "| tee"] }],
+  ["next start -p $PORT", { words: ["next", "start"], ignored: ["-p $PORT"] }],
+  ["npm run serve -- -q", { words: ["b.js", "-q"] }],
+  ["npm run loop", { words: ["loop"] }],
+])("the command %s is read without a shell", (text, command) => {
+  expect(parseCommand(text, { serve: "bun run b.js", loop: "npm run loop" })).toMatchObject(command);
+});
+
+test("quoted arguments of a command arrive unchanged", () => {
+  fc.assert(
+    fc.property(fc.array(fc.string().filter((word) => !word.includes("'"))), (args) => {
+      const text = `node a.js ${args.map((word) => `'${word}'`).join(" ")}`;
+      expect(parseCommand(text, {}).words).toEqual(["a.js", ...args]);
+    }),
+  );
+});
+
+test.each<[string, Files]>([
+  ["entry is bin/www", { ...manifest("node ./bin/www"), "bin/www": `#!/usr/bin/env node\n${SERVER}` }],
+  ["entry is build/index.js", { ...manifest("vite dev", "@sveltejs/kit"), "build/index.js": SERVER }],
+  ["entry is server.js", { ...manifest(undefined, "vite"), "dist/index.html": "", "server.js": SERVER }],
+  ["site in dist", { ...manifest("vite", "vite"), "vite.config.js": "export default {}", "dist/index.html": "" }],
+  ["site in _site", { ...manifest(undefined), ".eleventy.js": "module.exports = 1", "_site/index.html": "" }],
+  ["code in api does not run", { ...manifest("vite", "vite"), "api/a.js": "", "dist/index.html": "" }],
+  ["'migrate' of the start command has no effect", { ...PLAIN, ...manifest("migrate && node server.js") }],
+  ["sources are used, because the project is not built", { ...manifest("node dist/a.js"), "src/index.ts": SERVER }],
+  ["entry is src/main.ts", { ...manifest("nest start", "@nestjs/core"), "src/main.ts": SERVER }],
+])("the deployment of a project says: %s", async (text, files) => {
+  expect((await load(files, ".")).said).toContain(text);
+});
+
+test.each<[string, Files, object]>([
+  ["add --build", { ...manifest(undefined, "nuxt"), "nuxt.config.ts": "export default {}" }, {}],
+  ["--start FILE", { ...manifest(undefined), "other.config.js": "export default {}" }, {}],
+  ["cannot start 'sever.js'", PLAIN, { start: "sever.js" }],
+  ["is never sent", { ...PLAIN, ".git/a.js": SERVER }, { start: ".git/a.js" }],
+  ["Remove --files none", PLAIN, { start: "auto", files: ["none"] }],
+  ["every visitor could read", PLAIN, { assets: "." }],
+  ["Add --data", { ...PLAIN, "server.js": `writeFileSync("a.json");${SERVER}` }, {}],
+  [
+    "not installed: gone",
+    { ...manifest(undefined, "astro", { dependencies: { gone: "1" } }), "dist/server/entry.mjs": "" },
+    {},
+  ],
+])("a project that cannot run is refused with the words: %s", async (text, files, flags) => {
+  await expect(load(files, ".", flags)).rejects.toThrow(text);
+});
+
+test("a package's program gets the script's arguments and variables, and any file of the project", async () => {
+  const running = await start(
+    {
+      ...manifest("A=1 B=1 host page.txt", "typescript", { dependencies: { host: "1" } }),
+      "node_modules/host/package.json": '{"bin":"cli.js"}',
+      "node_modules/host/cli.js": serving('[require("fs").readFileSync(process.argv[2]), Bun.env.A, Bun.env.B]'),
+      "page.txt": "page",
+    },
+    { env: ["B=2"] },
+  );
+  expect(await running.ask()).toBe("200 page,1,2");
+});
+
+test("with --data, a path from the module's own folder leads to the data", async () => {
+  const source = `const fs = require("fs"); fs.writeFileSync(__dirname + "/data/a", "");${serving("fs.readdirSync(Bun.env.DATA_DIR)")}`;
+  expect(await (await start({ ...PLAIN, "server.js": source }, { data: true })).ask()).toBe("200 a");
+});
+
+test("a hidden build is sent with its links, but without variables, keys, databases and caches", async () => {
+  const names = [
+    "server.js",
+    ".env",
+    ".git/config",
+    "a.db",
+    ".next/page.js",
+    ".next/cache/a",
+    "node_modules/.pnpm/a/a.js",
+  ];
+  const root = writeProject({
+    ...manifest("next start", "next"),
+    ...Object.fromEntries(names.map((name) => [`.next/standalone/${name}`, ""])),
+    ".next/standalone/account.json": JSON.stringify({ key: KEY }),
+    ".next/static/a.js": "",
+    ".env": "",
+  });
+  symlinkSync(".pnpm/a", join(root, ".next/standalone/node_modules/a"));
+  symlinkSync("../../.env", join(root, ".next/static/b.js"));
+  const { paths, warnings } = await collect(root);
+  expect(paths).toEqual([
+    ".next/page.js",
+    ".next/static/a.js",
+    "node_modules/.pnpm/a/a.js",
+    "node_modules/a",
+    "server.js",
+  ]);
+  expect(warnings?.join()).toContain("a.db, account.json");
+});
+
+test("a package of an npm workspace comes along without its private files, and a tool for development does not", async () => {
+  const root = writeProject({
+    "app/package.json": '{"dependencies":{"mail":"*"},"devDependencies":{"hono":"*"}}',
+    "app/server.js": SERVER,
+    ...Object.fromEntries(["a.html", ".env", "compose.yaml", "dkim.pem"].map((name) => [`mail/${name}`, KEY])),
+  });
+  mkdirSync(join(root, "node_modules"));
+  symlinkSync("../mail", join(root, "node_modules/mail"));
+  expect((await collect(join(root, "app"))).paths).toEqual(["node_modules/mail/a.html", "package.json", "server.js"]);
+});
+
+test("an addon that cannot run is refused if the code imports it, and is otherwise named", async () => {
+  const files = {
+    ...PLAIN,
+    ...manifest("node server.js", "typescript", { dependencies: { fast: "1" } }),
+    "node_modules/fast/binding.gyp": "",
+  };
+  expect((await load(files, ".")).said).toContain("none for Linux with Node-API: fast");
+  await expect(load({ ...files, "server.js": 'import "fast";' }, ".")).rejects.toThrow("fast has no native addon");
+});
+
+test("a project may have 1 GB, and not much more", async () => {
+  const root = writeProject({ ...PLAIN, film: "" });
+  truncateSync(join(root, "film"), 1e9);
+  expect((await collect(root)).problems).toEqual([]);
+  truncateSync(join(root, "film"), 1.1e9);
+  expect((await collect(root)).problems?.join()).toContain("with film they exceed 1 GiB");
+});
+
+test("a build that is older than a source is named", async () => {
+  const root = writeProject({ ...manifest("node dist/a.js"), "a.ts": "", "dist/a.js": SERVER });
+  expect((await prepareFunction(root, root, "auto")).warnings).toEqual([]);
+  for (const name of ["dist/a.js", "package.json"]) utimesSync(join(root, name), 1, 1);
+  expect((await prepareFunction(root, root, "auto")).warnings[0]?.message).toContain("older than a.ts");
+});
+
+test("--build uses the package manager of the lock file, and fails with it", async () => {
+  const cwd = writeProject({ ...PLAIN, "pnpm-lock.yaml": "", pnpm: "#!/bin/sh\nexit 3\n" });
+  const context = new Harness({ cwd, env: { PATH: cwd } }).context();
+  await expect(runBuildScript(context, cwd)).rejects.toThrow("pnpm is not installed");
+  chmodSync(join(cwd, "pnpm"), 0o755);
+  await expect(runBuildScript(context, cwd)).rejects.toThrow("ended with status 3");
+  await expect(runBuildScript(context, writeProject({}))).rejects.toThrow("no package.json with a build script");
+});
+
+test.each<[string, Files, object]>([
+  ["was deployed as a bundle", PLAIN, { staysBundled: true }],
+  ["gets no files", PLAIN, { files: ["none"] }],
+  ["imports a page as text", { ...PLAIN, "server.js": `import a from "./a.html";${serving("a")}`, "a.html": "" }, {}],
+  [
+    "has a path alias",
+    {
+      ...PLAIN,
+      "server.js": `import "@/a";${SERVER}`,
+      "a.ts": "",
+      "tsconfig.json": '{"compilerOptions":{"paths":{"@/*":["./*"]}}}',
+    },
+    {},
+  ],
+])("a project that %s is bundled", async (_, files, flags) => {
+  const { services } = await load(files, ".", flags);
+  expect(services[0]?.template.container.env).not.toHaveProperty(FILE_VARIABLES.start);
+  expect(services).toEqual((await load(files, ".", { ...flags, start: "bundle" })).services);
+});
+
+test("reading a project runs none of its macros", async () => {
+  const root = writeProject({
+    ...PLAIN,
+    "server.js": `import { run } from "./macro.js" with { type: "macro" }; run();${SERVER}`,
+    "macro.js":
+      'export const run = () => require("fs").closeSync(require("fs").openSync(import.meta.dir + "/ran", "w"));',
+  });
+  expect((await collect(root)).paths).toEqual(["macro.js", "package.json", "server.js"]);
+});
