@@ -7,16 +7,20 @@ import { ATTEMPT_INTERVAL_MS } from "./report.ts";
 const INSERT_TIMEOUT_MS = 2_000;
 const READ_TIMEOUT_MS = 15_000;
 
+type Login = Pick<SQL.PostgresOrMySQLOptions, "port" | "username" | "password" | "database">;
+
 export class Ledger {
   readonly lost = new Set<number>();
   readonly #acknowledged: number[] = [];
   readonly #addressFor: (count: number) => string;
+  readonly #login: Login;
   /** It is kept until a query fails, because PostgreSQL starts a process for each connection. */
   #connection: SQL | undefined;
   #connections = 0;
   #address: string;
 
-  constructor(addressFor: (count: number) => string) {
+  constructor(addressFor: (count: number) => string, login: Login = {}) {
+    this.#login = login;
     this.#addressFor = addressFor;
     this.#address = addressFor(0);
   }
@@ -30,12 +34,12 @@ export class Ledger {
   }
 
   start(attempts: Attempts): void {
-    attempts.repeat(ATTEMPT_INTERVAL_MS, (id) =>
-      attempts.start("database", this.#address, async () => {
-        await this.#query(`INSERT INTO rows VALUES (${id})`, INSERT_TIMEOUT_MS);
-        this.#acknowledged.push(id);
-      }),
-    );
+    attempts.repeat(ATTEMPT_INTERVAL_MS, (id) => attempts.start("database", this.#address, () => this.insert(id)));
+  }
+
+  async insert(id: number): Promise<void> {
+    await this.#query(`INSERT INTO rows VALUES (${id})`, INSERT_TIMEOUT_MS);
+    this.#acknowledged.push(id);
   }
 
   /** Adds the missing rows to `lost`. Throws if the database does not answer. */
@@ -60,6 +64,7 @@ export class Ledger {
       username: "postgres",
       database: "ledger",
       max: 1,
+      ...this.#login,
     }));
     try {
       return await within(timeoutMs, "the database does not answer", connection.unsafe(text));
