@@ -6,6 +6,8 @@ import { unchanged } from "../core/commands/command.ts";
 import { deployPartOfStack, deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
 import { recordedProjectOf, withProject } from "../core/commands/stacks/record-project.ts";
+import { hasAssets } from "../core/commands/stacks/previous-files.ts";
+import { hasAllBlobs } from "../images/config.ts";
 import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
 import { type Lifetime, previewExpiries, withLifetime } from "../core/commands/stacks/previews.ts";
 import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
@@ -88,6 +90,7 @@ function deployHandler(
       encryptSecrets(backend, `deploy ${name}`, secrets),
     );
     const existingData = await findExistingData(deps, actor, spec.volumes);
+    const incompleteImages = new Set(spec.services.some(hasAssets) ? await findIncompleteImages(deps, name) : []);
     const guardedDeploy = ifStackUnchanged(
       name,
       ifMatch,
@@ -95,7 +98,7 @@ function deployHandler(
         spec,
         lifetimeOf(query.expiresIn),
         withProject(name, project, (state, context) =>
-          deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
+          deploy(state, { ...context, source, incompleteImages, isDryRun: query.dryRun === true }),
         ),
         existingData.map(({ volume }) => volume),
       ),
@@ -117,6 +120,12 @@ function deployHandler(
     const { expiresAtMs, ...deployed } = { ...result, warnings: [...result.warnings, ...warnings] };
     return { ...deployed, ...expiryField(expiresAtMs), revision, dryRun: false };
   };
+}
+
+async function findIncompleteImages({ backend }: ApiDependencies, stack: string): Promise<readonly string[]> {
+  const images = [...backend.world().state.image.values()].filter((image) => image.stack === stack);
+  const areComplete = await Promise.all(images.map((image) => hasAllBlobs(backend.blobs, image)));
+  return images.filter((_, index) => areComplete[index] !== true).map(({ reference }) => reference);
 }
 
 async function rollBack(

@@ -50,6 +50,8 @@ export const volumeBackupSchema = z
     obstacles: optional(z.array(text)),
     /** What to do about `obstacles`, or else about `warnings`. Absent if it is to remove the cause and back up again. */
     remedy: optional(text),
+    /** The schedule of the backups. */
+    cron: optional(text),
     /** When the next backup is due. Absent without a schedule. */
     nextAt: optional(timestamp),
     /** When a test restore last succeeded. Absent if none has. */

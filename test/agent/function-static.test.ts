@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { StaticFiles } from "../../workers/agent/function/static-files.ts";
+import { listFiles, StaticFiles } from "../../workers/agent/function/static-files.ts";
 
 const SCRIPT = "console.log(1);\n".repeat(100);
 const FILES = {
@@ -21,8 +21,8 @@ for (const [path, text] of Object.entries(FILES)) {
   mkdirSync(dirname(join(folder, path)), { recursive: true });
   writeFileSync(join(folder, path), text);
 }
-const site = new StaticFiles(join(folder, "site"), undefined);
-const app = new StaticFiles(join(folder, "site"), "index.html");
+const site = new StaticFiles(listFiles(join(folder, "site")), undefined);
+const app = new StaticFiles(listFiles(join(folder, "site")), "index.html");
 const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: (request) => site.fetch(request) });
 afterAll(async () => {
   await server.stop(true);

@@ -9,7 +9,7 @@ const WAITING_FILES = [
   "coordinator-restore",
   "edge-ipv6",
   "edge-outage",
-  "function-restore",
+  "function-*",
   "init-logins",
   "new-docker",
   "node-data",

@@ -83,7 +83,7 @@ test.each([
     { "wrangler.toml": '[assets]\ndirectory = "."\nrun_worker_first = true' },
     "run_worker_first = true, which is not supported",
   ],
-  [{ "wrangler.toml": '[assets]\ndirectory = "."', _redirects: "" }, "has the file _redirects"],
+  [{ "wrangler.toml": '[assets]\ndirectory = "."', ".assetsignore": "" }, "has the file .assetsignore"],
   [{ "wrangler.toml": '[assets]\nbinding = "ASSETS"' }, "needs 'directory'"],
 ])("the site %j is refused", async (files, message) => {
   await expect(load(files, ".")).rejects.toThrow(message);

@@ -267,6 +267,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
     ...(record && existingBackupFields(state, record, repository)),
+    ...optionalField("cron", volume.backup?.schedule?.cron),
     ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: toIsoTime(dueTimes.backup.atMs) }),
     ...(run === undefined ? {} : { run: runView(run) }),
     ...(failures.length === 0 ? {} : { failures }),

@@ -14,7 +14,7 @@ import { identifyProject } from "../project/identity.ts";
 import { confirmDeployment } from "../project/other-project.ts";
 import { deployStack } from "../stack/commands.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { checkKeepsData, loadForDeployment } from "./files-deploy.ts";
+import { checkKeepsData } from "./files-deploy.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { isFolder } from "./project.ts";
@@ -35,7 +35,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   docs: {
     brief: "deploy or update a function from a source file",
     fullDescription:
-      "Bundles the file with its npm packages and runs it as a service. The flags describe the whole function, so repeat them with each update. Here --host is the function's host name. To choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy.",
+      "Bundles the file with its npm packages and runs it as a service. An update without flags keeps the function's settings. Flags replace all of them. Here --host is the function's host name. To choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy.",
   },
   parameters: {
     positional: FILE_ARGUMENT,
@@ -52,31 +52,34 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     // A function that is given as a folder is named after the folder, as if the user had given the folder's index file.
     const sourcePath = isFolder(path) ? join(path, "index.ts") : path;
     const name = resolveFunctionName(sourcePath, flags.name);
-    const loadResult = await loadForDeployment(this, { name, path, flags });
-    await checkSafeToDeploy(this, name, flags, loadResult.stack);
     const { projectRootOf } = await import("./files.ts");
-    const project = identifyProject(isFolder(path) ? path : projectRootOf(path));
+    const { confirmLosses, loadUpdate } = await import("./update.ts");
+    const root = isFolder(path) ? path : projectRootOf(path);
+    const project = identifyProject(root);
+    const { loaded, keepsSettings, losses } = await loadUpdate(this, { name, path, flags, root, project });
+    await checkSafeToDeploy(this, name, keepsSettings ? undefined : flags, loaded.stack);
     const deployment = {
-      stack: loadResult.stack,
+      stack: loaded.stack,
       project,
       functionName: name,
       isNamedAfterFolder: flags.name === undefined,
     };
     if (!(await confirmDeployment(this, deployment, flags))) return;
-    await checkKeepsData(this, { name, path, flags });
-    await deployStack(this, { ...loadResult, directory: dirname(sourcePath), project }, flags);
+    if (!keepsSettings) await checkKeepsData(this, { name, path, flags });
+    if (!(await confirmLosses(this, name, losses, flags.dryRun))) return;
+    await deployStack(this, { ...loaded, directory: dirname(sourcePath), project }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });
 
 /**
  * Rejects a deployment that would remove other services, or that would make the function unreachable because flags such
- * as --host were forgotten.
+ * as --host were forgotten. `flags` is undefined if the function keeps its settings.
  */
 async function checkSafeToDeploy(
   context: CliContext,
   name: string,
-  flags: FunctionFlags,
+  flags: FunctionFlags | undefined,
   spec: StackSpec,
 ): Promise<void> {
   const client = await context.client();
@@ -95,13 +98,13 @@ async function checkSafeToDeploy(
         hint: "choose another name with --name",
       },
     );
-  if ((flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
+  if (flags === undefined || (flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
   const hasSchedule = spec.services.some(({ job }) => job !== undefined);
   // The schedule may come from a Wrangler file (the configuration of a Cloudflare Worker). It is enough only if the
   // deployed function has no address, because otherwise the user has probably forgotten --host or --publish.
   if (hasSchedule && !(await hasAddress(client, services))) return;
   throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
-    hint: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,
+    hint: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again, or none`,
   });
 }
 

@@ -12,7 +12,7 @@ const SUPPORTED_VALUES: Readonly<Record<string, readonly unknown[]>> = {
   run_worker_first: [false],
 };
 /** Cloudflare reads these files of the folder, and does not serve them. */
-const RULE_FILES = ["_headers", "_redirects", ".assetsignore"];
+const RULE_FILES = [".assetsignore"];
 
 /** `project` is the folder of the Wrangler file. Each problem is the rest of a message that starts with `'assets'`. */
 export function readWranglerAssets(

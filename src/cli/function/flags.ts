@@ -48,6 +48,12 @@ export const FUNCTION_FLAGS = {
     "join this network, such as shop_default, to call its services and be called by them",
   ),
   replicas: stringFlag("NUMBER", "how many tasks run (default: 1)"),
+  sticky: {
+    kind: "boolean",
+    optional: true,
+    withNegated: false,
+    brief: "with --host: a cookie keeps each client on one task, as Socket.IO needs",
+  },
   idle: stringFlag("TIME", "stop all tasks after this time without connections; the next request starts them"),
   ...SCALE_FLAGS,
   memory: stringFlag("SIZE", "memory limit of each task (default: 256m)"),
@@ -57,8 +63,10 @@ export const FUNCTION_FLAGS = {
   ...BACKUP_FLAGS,
 } as const;
 
-export type FunctionFlags = FileFlags & {
-  readonly [Name in Exclude<keyof typeof FUNCTION_FLAGS, keyof FileFlags>]?: (typeof FUNCTION_FLAGS)[Name] extends {
+export type FunctionFlags = FileFlags & { readonly sticky?: boolean } & {
+  readonly [
+    Name in Exclude<keyof typeof FUNCTION_FLAGS, keyof FileFlags | "sticky">
+  ]?: (typeof FUNCTION_FLAGS)[Name] extends {
     readonly variadic: true;
   }
     ? readonly string[]
@@ -111,6 +119,8 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
   const { schedule: cron, timezone, publish, network = [] } = flags;
   if (timezone !== undefined && cron === undefined)
     throw new DavitError("invalid_input", "--timezone needs --schedule");
+  if (flags.sticky === true && flags.host === undefined)
+    throw new DavitError("invalid_input", "--sticky needs --host, because the ingress sets the cookie");
   const secrets = (flags.secret ?? []).map(parseSecretFlag);
   const declareExternal = (names: readonly string[]): object =>
     Object.fromEntries(names.map((externalName) => [externalName, { external: true }]));
@@ -124,7 +134,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
     cpus: flags.cpus,
     "x-davit": {
       function: { file: path, timeout: flags.requestTimeout, max_body: flags.maxBody, ...functionFileKeys(flags) },
-      ingress: flags.host?.map(parseRoute),
+      ingress: flags.host?.map((text) => ({ ...parseRoute(text), sticky: flags.sticky })),
       secret_env: Object.fromEntries(secrets),
       scale: scaleKeyOf(flags),
       schedule: cron === undefined ? undefined : { cron, timezone },

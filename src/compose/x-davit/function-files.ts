@@ -12,6 +12,7 @@ import { formatPathList } from "../spec/local-mounts.ts";
 import type { ServiceContext } from "../spec/service.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import { siteWarnings } from "./function-site.ts";
 import type { BundleMessage } from "./function.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
@@ -102,6 +103,8 @@ export function withFiles(
     return undefined;
   }
   for (const text of [...warnings, ...routeWarnings(spec, assets, entries)]) reader.reportWarning(node.at, path, text);
+  for (const text of siteWarnings(context.readFile, project.root, assets, entries))
+    reader.reportWarning(node.at, path, text);
   for (const problem of problems) reader.reportProblem(node.at, path, problem);
   if (fallback !== undefined && problems.length === 0) {
     const page = posix.join(assets ?? "", fallback);

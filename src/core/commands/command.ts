@@ -39,6 +39,8 @@ export type CommandContext = {
   readonly digests?: DigestSource;
   /** Set for the dry run of a deployment. The client uploads no folders for a dry run, so they may be missing. */
   readonly isDryRun?: boolean;
+  /** Set for the deployment of a function with assets: the references of the stack's images that lack layers. */
+  readonly incompleteImages?: ReadonlySet<string>;
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;
   /** Set if the limits apply to all stacks of the caller's pattern together. */

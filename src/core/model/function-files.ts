@@ -4,6 +4,8 @@ import { isServerlessFunction, RUNTIME_PATH, RUNTIME_SUBCOMMAND } from "./functi
 
 /** The path in the container of the files that are deployed with the function's code. */
 export const FILES_FOLDER = "/function-files";
+/** The path of the previous version's files, if the function has assets. */
+export const PREVIOUS_FILES_FOLDER = "/function-previous-files";
 /** The mount's name if the project's folder itself is sent. It is in deployed specifications, so it must not change. */
 export const WHOLE_FOLDER = "the whole folder";
 /** The path of the data volume in the container. */

@@ -50,6 +50,8 @@ export const RUNTIME_VARIABLES = {
   cron: "DAVIT_FUNCTION_CRON",
   /** Set by the agent. The runtime uses it to recognise requests from the ingress. */
   addressPool: "DAVIT_FUNCTION_ADDRESS_POOL",
+  /** Set by the agent: the full name of the service. */
+  service: "DAVIT_FUNCTION_SERVICE",
   /** Set by the agent: the task's `stop_grace_period`. */
   stopGraceMs: "DAVIT_FUNCTION_STOP_GRACE_MS",
   /**

@@ -97,6 +97,7 @@ export class FunctionEngine extends DockerEngine {
       env: {
         ...task.container.env,
         [RUNTIME_VARIABLES.addressPool]: this.#addressPool() ?? "",
+        [RUNTIME_VARIABLES.service]: task.serviceName,
         [RUNTIME_VARIABLES.stopGraceMs]: String(task.container.stopGraceMs),
       },
       entrypoint: [RUNTIME_PATH, RUNTIME_SUBCOMMAND, BUNDLE_FOLDER],

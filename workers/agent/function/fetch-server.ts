@@ -5,6 +5,7 @@ import { HTTP_METHODS } from "../../../src/core/model/function.ts";
 import type { FetchHandler, Handlers } from "./bundle.ts";
 import { clientAddressOf, isRead, originalRequestOf } from "./client-request.ts";
 import { type Answer, createHandler, type HandlerInput } from "./handler.ts";
+import type { OtherVersions } from "./other-versions.ts";
 import { overrideProperties, type OwnServer, startBunServer } from "./own-servers.ts";
 import type { StaticFiles } from "./static-files.ts";
 import { ANY_CALLER, markOf, type WatchdogSharedState } from "./watchdog-shared-state.ts";
@@ -18,6 +19,7 @@ export type ServerInput = Omit<HandlerInput, "handlers"> & {
   readonly isWorker: boolean;
   /** The function's static files. A request for one of them does not reach the program. */
   readonly assets: StaticFiles | undefined;
+  readonly otherVersions: OtherVersions | undefined;
 };
 
 /** `stop` closes WebSockets, and resolves when all requests have ended. It may be called twice. */
@@ -160,15 +162,20 @@ class FetchServer {
   }
 
   #optionsFor(handlers: Handlers): object {
-    const { hostname, port, isWorker, assets } = this.#input;
+    const { hostname, port, isWorker, assets, otherVersions } = this.#input;
     const wrap = (fetch: FetchHandler | undefined) => {
       const handle = createHandler({ ...this.#input, handlers: { ...handlers, fetch } });
-      return (request: Request) => {
+      const answer = (request: Request): Answer | Promise<Answer> => {
         const asset = assets?.answer(request);
         if (asset !== undefined) return asset;
         if (isWorker) request.headers.set("cf-connecting-ip", this.#clientAddressOf(request)?.address ?? "");
         return this.#handleWatched(request, handle);
       };
+      if (otherVersions === undefined) return answer;
+      return (request: Request) =>
+        isRead(request) && otherVersions.concerns(request.url)
+          ? otherVersions.answer(request).then((asset) => asset ?? answer(request))
+          : answer(request);
     };
     const { routes, fetch = routes && (() => new Response(null, { status: 404 })) } = handlers;
     return {

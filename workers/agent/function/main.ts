@@ -15,6 +15,7 @@ import { SERVING_FOREVER_EVENT } from "./deno.ts";
 import { type FunctionServer, serveHandlers, serveOwnServer, type ServerInput } from "./fetch-server.ts";
 import { installGlobals, readVariables } from "./globals.ts";
 import { BackgroundTasks, type LogError } from "./handler.ts";
+import { openOtherVersions } from "./other-versions.ts";
 import { type OwnServer, OwnServers } from "./own-servers.ts";
 import { exportsFetch, findHandlers, findIgnoredOptions, findNodeApp, type NodeApp } from "./program.ts";
 import { openAssets } from "./static-folder.ts";
@@ -151,6 +152,7 @@ function startServerInput(logError: LogError): ServerInput {
     maxBodyBytes: Number(runtimeVariable("maxBodyBytes") ?? DEFAULT_MAX_BODY_BYTES),
     addressPool: runtimeVariable("addressPool"),
     assets: openAssets(process.env),
+    otherVersions: openOtherVersions(process.env),
     isWorker: workerSettings() !== undefined,
     watchdog: WatchdogSharedState.startWatchdog({ port, timeoutMs, loadTimeoutMs: LOAD_TIMEOUT_MS }),
     background: createBackgroundTasks(logError, localPort !== undefined),

@@ -136,22 +136,26 @@ class NodeServer {
   }
 
   #handle(request: IncomingMessage, response: ServerResponse): void {
+    const { mark } = this.#setClientAddress(request);
+    this.#openResponses++;
+    response.once("close", this.#onResponseClosed);
+    answerNodeRequest(this.#input, request, response, () => this.#callProgram(request, response, mark));
+  }
+
+  #callProgram(request: IncomingMessage, response: ServerResponse, mark: CallerMark): void {
     const { timeoutMs, maxBodyBytes, watchdog, logError } = this.#input;
     // Read the method and URL now, because frameworks may change them on the request.
     const { method = "", url = "", headers } = request;
-    const { mark } = this.#setClientAddress(request);
     const fail = (failure: RequestFailure, ...errors: readonly unknown[]): void => {
       logError(describeFailure(method, url, failure), ...errors);
       endWithFailure(request.socket, response, failure);
     };
-    if (answerNodeRequest(this.#input.assets, request, response)) return this.#trackResponse(response);
     const length = headers["content-length"];
     if (length !== undefined && Number(length) > maxBodyBytes) return fail(bodyFailure(maxBodyBytes));
     const upload = (length ?? headers["transfer-encoding"]) === undefined ? undefined : new Upload(maxBodyBytes);
     if (upload !== undefined) countBody(request, upload, () => fail(bodyFailure(maxBodyBytes)));
     watchdog.beginRequest(mark);
     this.#callListeners(request, response, (error) => fail(handlerFailure("the server failed"), error));
-    this.#trackResponse(response);
     if (response.headersSent || response.closed) return watchdog.endRequest(mark);
     const cancelTimeout = startTimeout(this.#input, upload, () => {
       if (!response.headersSent) fail(timeoutFailure("the server", timeoutMs));
@@ -160,12 +164,6 @@ class NodeServer {
       cancelTimeout();
       watchdog.endRequest(mark);
     });
-  }
-
-  #trackResponse(response: ServerResponse): void {
-    if (response.closed) return;
-    this.#openResponses++;
-    response.once("close", this.#onResponseClosed);
   }
 
   /** `emit` would drop the promise of an async listener, and with it the error. */

@@ -1,11 +1,23 @@
 // Serves a function's assets: types, ETags, ranges, compression, and a fallback page for single-page applications. The
 // files never change while the process runs. So they are listed once, and no request becomes a path on the disk.
 
-import { readdirSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { promisify } from "node:util";
 import { brotliCompress, constants, gzip } from "node:zlib";
+import {
+  decodeOrUndefined,
+  findHeaders,
+  findRedirect,
+  type HeaderRule,
+  parseHeaders,
+  parseRedirects,
+  type Redirect,
+  REDIRECT_STATUSES,
+  type RedirectRule,
+} from "../../../src/core/model/site-rules.ts";
 import { isRead } from "./client-request.ts";
+import { findImmutable } from "./hashed-names.ts";
 
 const COMPRESSIBLE_TYPE = /^text\/|json|javascript|xml|wasm|font\/[ot]tf/;
 /** Smaller files gain nothing, and larger ones would need too much of the function's memory. */
@@ -18,56 +30,115 @@ const ENCODERS = {
 } as const;
 type Encoding = keyof typeof ENCODERS;
 
+/** Returns the files of a folder by the paths of their URLs. */
+export function listFiles(folder: string, urlPath = "/"): ReadonlyMap<string, string> {
+  const entries = existsSync(folder) ? readdirSync(folder, { recursive: true, withFileTypes: true }) : [];
+  const files = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name));
+  return new Map(files.map((file) => [`${urlPath}${relative(folder, file)}`, file]));
+}
+
 export class StaticFiles {
-  readonly #folder: string;
   readonly #fallback: string | undefined;
-  readonly #paths: ReadonlySet<string>;
+  readonly #files: Map<string, string>;
+  readonly #immutable: ReadonlySet<string>;
+  readonly #redirects: readonly RedirectRule[];
+  readonly #headers: readonly HeaderRule[];
   readonly #hashes = new Map<string, Promise<string>>();
   readonly #compressed = new Map<string, Promise<Uint8Array<ArrayBuffer>>>();
   #cachedBytes = 0;
 
-  constructor(folder: string, fallback: string | undefined) {
-    this.#folder = folder;
+  /** `files` is a result of `listFiles`. */
+  constructor(
+    files: ReadonlyMap<string, string>,
+    fallback: string | undefined,
+    immutable = findImmutable(files.keys()),
+  ) {
     this.#fallback = fallback;
-    const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
-    this.#paths = new Set(files.map(({ parentPath, name }) => `/${relative(folder, join(parentPath, name))}`));
+    this.#files = new Map(files);
+    this.#immutable = immutable;
+    const takeRules = (path: string): string =>
+      this.#files.delete(path) ? readFileSync(files.get(path) ?? "", "utf8") : "";
+    this.#redirects = parseRedirects(takeRules("/_redirects")).rules;
+    this.#headers = parseHeaders(takeRules("/_headers")).rules;
   }
 
   /**
    * Answers a request before the function sees it, or returns undefined. As at Cloudflare, only a browser's navigation
    * gets the fallback page here, so that a page's own requests reach the function.
    */
-  answer(request: Request): Promise<Response> | Response | undefined {
-    return this.#answer(request, request.headers.get("sec-fetch-mode") === "navigate");
+  answer(request: Request): Promise<Response> | undefined {
+    const mayFallBack = this.#fallback !== undefined && request.headers.get("sec-fetch-mode") === "navigate";
+    const response = isRead(request) ? this.#answer(request, { mayFallBack, mayRewrite: mayFallBack }) : undefined;
+    return response && this.#withHeaders(request, response);
   }
 
   /** Answers every request. This is `env.ASSETS.fetch`. A missing script or picture is not replaced by the fallback. */
   async fetch(request: Request): Promise<Response> {
     if (!isRead(request)) return new Response("Method not allowed\n", { status: 405, headers: { allow: "GET, HEAD" } });
-    const isPage =
-      request.headers.get("accept")?.includes("text/html") === true || !/\.\w+$/.test(pathOf(request) ?? "");
-    const response = await this.#answer(request, isPage);
-    if (response !== undefined) return response;
-    const page = this.#paths.has("/404.html") ? Bun.file(join(this.#folder, "404.html")) : "Not found\n";
-    return new Response(page, { status: 404 });
+    const mayFallBack =
+      request.headers.get("accept")?.includes("text/html") === true || !/\.\w+$/.test(decodePath(request) ?? "");
+    const response =
+      this.#answer(request, { mayFallBack, mayRewrite: true }) ??
+      new Response(this.#files.has("/404.html") ? this.#open("/404.html") : "Not found\n", { status: 404 });
+    return await this.#withHeaders(request, response);
   }
 
-  #answer(request: Request, mayFallBack: boolean): Promise<Response> | Response | undefined {
-    const path = isRead(request) ? pathOf(request) : undefined;
+  #answer(
+    request: Request,
+    { mayFallBack, mayRewrite }: { readonly mayFallBack: boolean; readonly mayRewrite: boolean },
+  ): Promise<Response> | Response | undefined {
+    const path = decodePath(request);
     if (path === undefined) return undefined;
-    const candidates = path.endsWith("/") ? [`${path}index.html`] : [path, `${path}.html`];
-    const file = candidates.find((candidate) => this.#paths.has(candidate));
-    if (file !== undefined) return this.#send(request, file);
-    // The page's relative links need the slash.
-    if (this.#paths.has(`${path}/index.html`)) {
-      const { pathname, search } = new URL(request.url);
-      return new Response(null, { status: 307, headers: { location: `${pathname}/${search}` } });
+    const { hostname: host, pathname, search } = new URL(request.url);
+    const file = this.#find(path);
+    const isFolder = this.#files.has(`${path}/index.html`);
+    const rule = findRedirect(this.#redirects, { host, path }, file !== undefined || isFolder);
+    if (rule !== undefined && REDIRECT_STATUSES.includes(rule.status)) {
+      const location = rule.to.includes("?") ? rule.to : rule.to.replace(/(?=#)|$/, () => search);
+      return new Response(null, { status: rule.status, headers: { location } });
     }
+    if (rule !== undefined) return mayRewrite || rule.isForced ? this.#rewrite(request, rule, mayFallBack) : undefined;
+    if (file !== undefined) return this.#send(request, file, this.#immutable.has(file));
+    // The page's relative links need the slash.
+    if (isFolder) return new Response(null, { status: 307, headers: { location: `${pathname}/${search}` } });
     return mayFallBack && this.#fallback !== undefined ? this.#send(request, `/${this.#fallback}`) : undefined;
   }
 
-  async #send({ headers: requestHeaders }: Request, path: string): Promise<Response> {
-    const file = Bun.file(join(this.#folder, path));
+  #rewrite(
+    request: Request,
+    { to, status, isForced }: Redirect,
+    isPage: boolean,
+  ): Promise<Response> | Response | undefined {
+    const path = decodeOrUndefined(to.replace(/[?#].*/, "")) ?? "";
+    const file = this.#find(path) ?? this.#find(`${path}/`);
+    if (file === undefined) return undefined;
+    if (status !== 200) return new Response(this.#open(file), { status });
+    const wantsPage = isPage || isForced || decodePath(request)?.endsWith(".html") === true;
+    return wantsPage || !file.endsWith(".html") ? this.#send(request, file) : undefined;
+  }
+
+  #find(path: string): string | undefined {
+    const candidates = path.endsWith("/") ? [`${path}index.html`] : [path, `${path}.html`];
+    return candidates.find((candidate) => this.#files.has(candidate));
+  }
+
+  #open(path: string): Bun.BunFile {
+    return Bun.file(this.#files.get(path) ?? "");
+  }
+
+  async #withHeaders(request: Request, answer: Promise<Response> | Response): Promise<Response> {
+    const response = await answer;
+    if (this.#headers.length === 0) return response;
+    const address = { host: URL.parse(request.url)?.hostname ?? "", path: decodePath(request) ?? "" };
+    for (const [name, value] of findHeaders(this.#headers, address))
+      if (value === undefined) response.headers.delete(name);
+      // A file that is missing now must not stay missing in a cache.
+      else if (name !== "cache-control" || response.status < 400) response.headers.set(name, value);
+    return response;
+  }
+
+  async #send({ headers: requestHeaders }: Request, path: string, isImmutable = false): Promise<Response> {
+    const file = this.#open(path);
     const { size, type } = file;
     const isCompressible =
       COMPRESSIBLE_TYPE.test(type) && size >= COMPRESSED_FILE_BYTES.min && size <= COMPRESSED_FILE_BYTES.max;
@@ -78,7 +149,7 @@ export class StaticFiles {
     const etag = `"${await this.#hashOf(path)}${encoding === undefined ? "" : `-${encoding}`}"`;
     const validators = {
       etag,
-      "cache-control": "public, max-age=0, must-revalidate",
+      "cache-control": isImmutable ? "public, max-age=31536000, immutable" : "public, max-age=0, must-revalidate",
       ...(isCompressible ? { vary: "accept-encoding" } : {}),
     };
     const knownTags = requestHeaders.get("if-none-match")?.split(",") ?? [];
@@ -113,14 +184,14 @@ export class StaticFiles {
   #hashOf(path: string): Promise<string> {
     return memoize(this.#hashes, path, async () => {
       const hasher = new Bun.CryptoHasher("sha256");
-      for await (const chunk of Bun.file(join(this.#folder, path)).stream()) hasher.update(chunk);
+      for await (const chunk of this.#open(path).stream()) hasher.update(chunk);
       return hasher.digest("hex").slice(0, 32);
     });
   }
 
   #compress(path: string, encoding: Encoding): Promise<Uint8Array<ArrayBuffer>> {
     return memoize(this.#compressed, `${encoding}${path}`, async () => {
-      const bytes = new Uint8Array(await ENCODERS[encoding](await Bun.file(join(this.#folder, path)).bytes()));
+      const bytes = new Uint8Array(await ENCODERS[encoding](await this.#open(path).bytes()));
       this.#cachedBytes += bytes.length;
       if (this.#cachedBytes > MAX_CACHED_BYTES) {
         this.#compressed.clear();
@@ -143,12 +214,9 @@ function memoize<Value>(
   return value;
 }
 
-function pathOf({ url }: Request): string | undefined {
-  try {
-    return decodeURIComponent(new URL(url).pathname);
-  } catch {
-    return undefined;
-  }
+export function decodePath({ url }: Request): string | undefined {
+  const path = URL.parse(url)?.pathname;
+  return path === undefined ? undefined : decodeOrUndefined(path);
 }
 
 function chooseEncoding(header: string | null): Encoding | undefined {

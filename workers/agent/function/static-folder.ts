@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { FILE_VARIABLES } from "../../../src/core/model/function-files.ts";
-import { StaticFiles } from "./static-files.ts";
+import { listFiles, StaticFiles } from "./static-files.ts";
 
 export type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -10,7 +10,7 @@ export type Variables = Readonly<Record<string, string | undefined>>;
 export function openAssets(env: Variables): StaticFiles | undefined {
   const [files, assets] = [env[FILE_VARIABLES.files], env[FILE_VARIABLES.assets]];
   if (files === undefined || assets === undefined) return undefined;
-  return new StaticFiles(join(files, assets), env[FILE_VARIABLES.fallback]);
+  return new StaticFiles(listFiles(join(files, assets)), env[FILE_VARIABLES.fallback]);
 }
 
 /** Returns Cloudflare's binding `ASSETS` for the second argument of handlers, or nothing if there are no assets. */

@@ -2,21 +2,29 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { pipeline } from "node:stream/promises";
-import type { StaticFiles } from "./static-files.ts";
+import type { ServerInput } from "./fetch-server.ts";
 
-/** Returns false if the request is for the program. */
+/** Calls `toProgram` if the request is not for an asset. */
 export function answerNodeRequest(
-  assets: StaticFiles | undefined,
+  { assets, otherVersions }: ServerInput,
   request: IncomingMessage,
   response: ServerResponse,
-): boolean {
+  toProgram: () => void,
+): void {
   const { method = "", url = "" } = request;
-  if (assets === undefined || !["GET", "HEAD"].includes(method) || !url.startsWith("/")) return false;
+  const versions = otherVersions?.concerns(url) === true ? otherVersions : undefined;
+  if ((assets ?? versions) === undefined || !["GET", "HEAD"].includes(method) || !url.startsWith("/"))
+    return toProgram();
   const headers = Object.entries(request.headers).map(([name, value]): [string, string] => [name, String(value)]);
-  const answer = assets.answer(new Request(`http://function${url}`, { method, headers }));
-  if (answer === undefined) return false;
-  send(answer, response, method === "HEAD").catch(() => response.destroy());
-  return true;
+  const host = URL.parse(`http://${request.headers.host ?? ""}`)?.host ?? "function";
+  const assetRequest = new Request(`http://${host}${url}`, { method, headers });
+  const finish = (asset?: Response): void => {
+    const answer = asset ?? assets?.answer(assetRequest);
+    if (answer === undefined) toProgram();
+    else send(answer, response, method === "HEAD").catch(() => response.destroy());
+  };
+  if (versions === undefined) finish();
+  else void versions.answer(assetRequest).then(finish);
 }
 
 async function send(answer: Promise<Response> | Response, response: ServerResponse, isHead: boolean): Promise<void> {

@@ -27,6 +27,7 @@ import {
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
+import { withPreviousFiles } from "./previous-files.ts";
 import { removeNamedConfigs } from "./remove-configs.ts";
 import { checkStoredFolders, withStoredImage } from "../images.ts";
 import { checkRequestedSize } from "../limits.ts";
@@ -70,7 +71,8 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
   return (state, context) => {
     const spec = resolveStack(state, desired, secrets, context);
     checkStack(spec, specsOutsideStack(state, spec.name), context);
-    const servicesToRestart = dependentsToRestart(spec.services, servicesWithChangedTemplate(state, spec, context));
+    const complete = withPreviousFiles(state, spec, context);
+    const servicesToRestart = dependentsToRestart(spec.services, servicesWithChangedTemplate(state, complete, context));
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
@@ -82,7 +84,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
-    for (const service of spec.services) deployService(deploy, service, spec.services);
+    for (const service of complete.services) deployService(deploy, service, complete.services);
     // The temporary jobs of `davit run` (`oneOffSourceId`) are not in the Compose file, but must not be removed.
     const oneOffs = [...state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
     removeServicesExcept(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
@@ -106,7 +108,8 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     const otherServices = [...state.service.values()]
       .filter((service) => service.stack === spec.name && !spec.services.some(({ name }) => name === service.name))
       .map((service) => specOf(state, service));
-    const allServices = [...otherServices, ...spec.services];
+    const { services } = withPreviousFiles(state, spec, context);
+    const allServices = [...otherServices, ...services];
     checkPartOfStack(spec, otherServices, specsOutsideStack(state, spec.name), context);
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
@@ -118,7 +121,7 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
-    for (const service of spec.services) deployService(deploy, service, allServices);
+    for (const service of services) deployService(deploy, service, allServices);
     deploy.warnings.push(
       ...missingDependencyWarnings(spec.services, allServices),
       ...swappedVolumeWarnings(state, spec),

@@ -3,13 +3,13 @@
 
 import { withBrackets } from "../../model/ip-address.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
-import { FILES_FOLDER } from "../../model/function-files.ts";
+import { FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../model/function-files.ts";
 import { BUNDLE_FOLDER } from "../../model/function.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { withShortDigest, shortReference } from "../../model/image.ts";
 import { type IngressSpec, needsReload, routeKey } from "../../model/ingress.ts";
 import type { Mount } from "../../model/mounts.ts";
-import type { AutoscaleSpec, PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
+import type { AutoscaleSpec, ContainerSpec, PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
 import type { UpdateStrategy } from "../../model/update-policy.ts";
 
 /** The maximum number of differences that are listed. Further differences are only counted. */
@@ -31,7 +31,11 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
     { path: "template.container.command", describe: () => "command changed" },
     { path: "template.container.entrypoint", describe: () => "entrypoint changed" },
     { path: "template.container.logging", describe: () => "logging" },
-    { path: "template.container.secretEnv", describe: () => "secrets in environment variables" },
+    {
+      path: "template.container.secretEnv",
+      describe: (before, after) =>
+        `secrets in environment variables ${describeKeyChanges(secretsByVariable(before), secretsByVariable(after))}`.trim(),
+    },
     {
       path: "template.container.labels",
       describe: (before, after) => `container labels ${describeKeyChanges(before, after)}`,
@@ -166,6 +170,8 @@ function describeMountChanges(before: unknown, after: unknown): string {
       descriptions.push(`config ${newMount.name} changed`);
     else if (oldMount?.kind === "secret" && newMount?.kind === "secret" && oldMount.value !== newMount.value)
       descriptions.push(`secret ${newMount.secret} changed`);
+    else if (target === PREVIOUS_FILES_FOLDER)
+      descriptions.push(`the previous assets ${newMount === undefined ? "go" : "stay"}`);
     else if (target === FILES_FOLDER) descriptions.push("files changed");
     else if (oldMount?.kind === "folder" && newMount?.kind === "folder")
       descriptions.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${newMount.name} changed`);
@@ -173,6 +179,11 @@ function describeMountChanges(before: unknown, after: unknown): string {
   }
   if (descriptions.length === 0 && changedTargets.length === 0) return "order of mounts";
   return [...descriptions, ...(changedTargets.length === 0 ? [] : [`mounts ${changedTargets.join(" ")}`])].join(", ");
+}
+
+function secretsByVariable(list: unknown): Readonly<Record<string, string>> {
+  const secrets = (list as ContainerSpec["secretEnv"]) ?? [];
+  return Object.fromEntries(secrets.map(({ variable, secret, value = "" }) => [variable, `${secret} ${value}`]));
 }
 
 function mountsByTarget(value: unknown): ReadonlyMap<string, Mount> {

@@ -1,0 +1,142 @@
+// Prepares the deployment of a function that may already run. Without flags it keeps its settings. With flags it gets
+// only those, so the user is told what goes away.
+
+import { existsSync } from "node:fs";
+import type { DavitClient } from "../../client/types.ts";
+import type { StackProject } from "../../contract/service-spec.ts";
+import { relationOf } from "../../core/facts/stack-projects.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { FILES_FOLDER, functionHas } from "../../core/model/function-files.ts";
+import {
+  functionStackName,
+  isServerlessFunction,
+  RUNTIME_VARIABLES,
+  SCHEDULED_SUFFIX,
+} from "../../core/model/function.ts";
+import type { ServiceSpec, StackSpec } from "../../core/model/service-spec.ts";
+import { askYesNo, type CliContext, printInfo } from "../context.ts";
+import { EXIT } from "../exit-codes.ts";
+import { findRecordedProject } from "../project/other-project.ts";
+import { sanitize } from "../render/sanitize.ts";
+import { loadForDeployment } from "./files-deploy.ts";
+import { folderContains } from "./files-rules.ts";
+import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
+import type { FunctionSource } from "./load.ts";
+import { readProject } from "./project.ts";
+import { type DeployedFunction, findLosses, flagsOf, readNotes, withNewCode, withNotes } from "./settings.ts";
+
+/** `root` is the project's folder. */
+type UpdateSource = FunctionSource & { readonly root: string; readonly project: StackProject };
+type Update = {
+  readonly loaded: Awaited<ReturnType<typeof loadForDeployment>>;
+  readonly keepsSettings: boolean;
+  readonly losses: readonly string[];
+};
+
+/** These flags say what to deploy, and are no settings. */
+const OTHER_FLAGS = ["name", "build", "start"];
+
+export async function loadUpdate(context: CliContext, source: UpdateSource): Promise<Update> {
+  const { name, path, root } = source;
+  const kept = hasSettings(source.flags) ? undefined : await findSettingsToKeep(context, source);
+  const flags = { ...source.flags, ...(kept && flagsOf(kept, root)) };
+  const loaded = await loadForDeployment(context, { name, path, flags });
+  const deployed = kept ?? (await readDeployed(await context.client(), name));
+  if (kept !== undefined) checkKeepsFiles(name, kept.service, loaded.stack);
+  const wranglerVariables = readProject(path, context.cwd).wrangler?.defaults.variables;
+  const services = loaded.stack.services.map((spec) => {
+    if (spec.job !== undefined) return kept?.job === undefined ? spec : withNewCode(kept.job, spec);
+    const service = kept === undefined ? spec : withNewCode(kept.service, spec);
+    return withNotes(service, deployed?.service, { flags, cwd: context.cwd, root, wranglerVariables });
+  });
+  if (kept !== undefined) printInfo(context, `${name} keeps its settings`);
+  return {
+    loaded: { ...loaded, stack: { ...loaded.stack, services } },
+    keepsSettings: kept !== undefined,
+    losses: kept === undefined && deployed && services[0] ? findLosses(deployed.service, services[0]) : [],
+  };
+}
+
+/** Returns false if the user declines. Without a terminal it only warns, because scripts have always done this. */
+export async function confirmLosses(
+  context: CliContext,
+  name: string,
+  losses: readonly string[],
+  isDryRun: boolean,
+): Promise<boolean> {
+  if (losses.length === 0) return true;
+  const hint = "flags replace all settings. To keep them, repeat their flags, or deploy without any";
+  printInfo(context, `warning: ${name} loses ${sanitize(losses.join(", "))}\nhint: ${hint}`);
+  if (isDryRun || !context.canPrompt || (await askYesNo(context, "Deploy anyway?"))) return true;
+  printInfo(context, "nothing was changed");
+  context.process.exitCode = EXIT.failed;
+  return false;
+}
+
+function hasSettings(flags: FunctionFlags): boolean {
+  return Object.keys(FUNCTION_FLAGS).some(
+    (name) => !OTHER_FLAGS.includes(name) && Reflect.get(flags, name) !== undefined,
+  );
+}
+
+async function findSettingsToKeep(context: CliContext, source: UpdateSource): Promise<DeployedFunction | undefined> {
+  const client = await context.client();
+  const deployed = await readDeployed(client, source.name);
+  if (deployed === undefined) return undefined;
+  const obstacle = findObstacle(deployed, await findRecordedProject(client, functionStackName(source.name)), source);
+  if (obstacle === undefined) return deployed;
+  printInfo(context, `the settings of ${source.name} cannot be kept: ${obstacle}`);
+  return undefined;
+}
+
+function findObstacle(
+  deployed: DeployedFunction,
+  recorded: StackProject | undefined,
+  { name, flags, root, project }: UpdateSource,
+): string | undefined {
+  const { service, backup } = deployed;
+  if (flags.name === undefined && (recorded === undefined || relationOf(recorded, project) !== "same"))
+    return `it may belong to another project. If it is this one, add --name ${name} once`;
+  if (readNotes(service) === undefined && RUNTIME_VARIABLES.worker in service.template.container.env)
+    return "an earlier davit did not record which of them are from the Wrangler file";
+  if (backup?.nextAt !== undefined && backup.cron === undefined)
+    return "the coordinator is too old to tell the schedule of its backups";
+  // Whoever may edit the service must not choose which of this machine's folders is published.
+  const { assets = root } = flagsOf(deployed, root);
+  const isInProject = folderContains(root, assets) && !assets.slice(root.length).includes("/.");
+  return isInProject && (flags.build === true || existsSync(assets))
+    ? undefined
+    : "its --assets are not a visible folder of this project";
+}
+
+/** Earlier releases did not record --files, so other files than before may mean that the flag was used. */
+function checkKeepsFiles(name: string, deployed: ServiceSpec, { services: [next] }: StackSpec): void {
+  const [before, after] = [deployed, next].map(
+    (spec) =>
+      spec?.template.container.mounts
+        .filter((mount) => mount.kind === "folder")
+        .find(({ target }) => target === FILES_FOLDER)?.name,
+  );
+  if (readNotes(deployed) !== undefined || before === after) return;
+  throw new DavitError(
+    "conflict",
+    `cannot deploy ${name} without flags: it has other files, and an earlier davit did not record its --files`,
+    {
+      hint: "deploy it once with all its flags",
+    },
+  );
+}
+
+async function readDeployed(client: DavitClient, name: string): Promise<DeployedFunction | undefined> {
+  const stack = functionStackName(name);
+  const functions = (await client("GET /v1/services", { stack })).filter(isServerlessFunction);
+  const [service, job] = await Promise.all(
+    ["", SCHEDULED_SUFFIX].map(async (suffix) => {
+      const view = functions.find((each) => each.name === `${stack}_${name}${suffix}`);
+      return view && (await client("GET /v1/services/{ref}", { ref: view.id })).spec;
+    }),
+  );
+  if (service === undefined) return undefined;
+  const volumes = functionHas(service.template.container, "data") ? await client("GET /v1/volumes") : [];
+  return { service, job, backup: volumes.find((volume) => volume.name === `${stack}_data`)?.backup };
+}

@@ -1,0 +1,131 @@
+// Tests the second deployment of a function: which settings it keeps, what it says about the others, and which earlier
+// files it mounts.
+
+import { randomBytes } from "node:crypto";
+import { rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { expect, test } from "vitest";
+import { FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../src/core/model/function-files.ts";
+import { serve } from "../api/serving.ts";
+import { type Files, writeProject } from "../function/running.ts";
+import { Harness } from "./harness.ts";
+
+const HELLO = 'export default { fetch: () => new Response("hello"), scheduled() {} };\n';
+
+async function cluster(files: Files) {
+  const { client, socketPath } = await serve();
+  const cwd = writeProject(files);
+  const run = async (line: string, options: { cwd?: string; answers?: readonly string[] } = {}): Promise<string> => {
+    const cli = new Harness({ client, cwd, stdin: "value", ...options });
+    return `${await cli.run(...line.split(" "))}: ${cli.screen}`;
+  };
+  await run("secret create key -");
+  const spec = async (name = "shop") => (await client("GET /v1/services/{ref}", { ref: `fn-${name}_${name}` })).spec;
+  const contentsAt = async (target: string) => {
+    const mount = (await spec()).template.container.mounts.find((each) => each.target === target);
+    return mount?.kind === "folder" ? (mount.image ?? mount.parts.join()) : undefined;
+  };
+  const deploy: typeof run = (line, options) => run(`function deploy ${line} --detach`, options);
+  const write = (path: string, text: string): void => writeFileSync(join(cwd, path), text);
+  return { run, deploy, spec, contentsAt, write, images: join(dirname(socketPath), "images") };
+}
+
+test.each([
+  "--host a.test/x --sticky --publish 8081 -e A=$1=b -e B= --secret KEY=key --replicas 3 --memory 1g --cpus 0.5",
+  "--host a.test --request-timeout 2m --max-body 1k --max 4 --min 2 --target-cpu 0.5",
+  "--schedule @daily --timezone Europe/Berlin --idle 1m --network fn-other_default --files none",
+  "--publish 8081 --data --backup /srv/backups --backup-schedule @hourly",
+  "--publish 8081 --files extra.txt --assets site --fallback index.html",
+])("after `function deploy %s`, an update without flags changes only the code", async (flags) => {
+  const { deploy, write } = await cluster({ "a.ts": HELLO, "extra.txt": "x", "site/index.html": "x" });
+  await deploy("a.ts --name other --publish 9000");
+  expect(await deploy(`a.ts ${flags}`)).toMatch(/^0: /);
+  expect(await deploy("a.ts")).toContain("nothing to change");
+  write("a.ts", HELLO.replace("hello", "new"));
+  expect(await deploy("a.ts")).toContain("code of a.ts changed");
+  expect(await deploy(`a.ts ${flags}`)).toContain("nothing to change");
+});
+
+test("an update without flags keeps changes by `davit service`, and follows the edits of a Wrangler file", async () => {
+  const wrangler = (vars: object): string => JSON.stringify({ main: "a.ts", vars });
+  const { run, deploy, spec, write } = await cluster({
+    "a.ts": HELLO,
+    "wrangler.json": wrangler({ A: 1, B: 1, C: 1 }),
+  });
+  await deploy(". --publish 8081 -e B=flag");
+  await run("service scale fn-shop_shop=4 --detach");
+  write("wrangler.json", wrangler({ A: 2, B: 2 }));
+  expect(await deploy(".")).toContain("~A -C");
+  expect(await spec()).toMatchObject({
+    mode: { replicas: 4 },
+    template: { container: { env: { A: "2", B: "flag" } } },
+  });
+});
+
+test("an update with flags names what goes away, and asks on a terminal", async () => {
+  const { deploy } = await cluster({ "a.ts": HELLO });
+  await deploy("a.ts --host a.test --secret KEY=key -e A=1 --replicas 3");
+  const losses = "a loses the secret key in KEY, the variable A, 2 of 3 replicas";
+  expect(await deploy("a.ts --host a.test", { answers: ["n"] })).toMatch(new RegExp(`^1: .*${losses}`, "s"));
+  expect(await deploy("a.ts --host a.test")).toMatch(new RegExp(`^0: .*${losses}.*variables -KEY`, "s"));
+  expect(await deploy("a.ts --publish 8081 --sticky")).toContain("--sticky needs --host");
+});
+
+test("another folder gets a function's settings only if the function is named", async () => {
+  const { deploy } = await cluster({ "index.html": "one" });
+  expect(await deploy(".")).toContain("nothing could call it");
+  await deploy(". --publish 8081");
+  const cwd = writeProject({ "index.html": "two" });
+  expect(await deploy(".", { cwd })).toMatch(/^2: .*add --name shop once/s);
+  expect(await deploy(". --name shop", { cwd })).toContain("files changed");
+});
+
+test("the cluster cannot make an update publish a folder outside the project", async () => {
+  const { deploy } = await cluster({ "a.ts": HELLO, "../outside/a.txt": "x" });
+  await deploy("a.ts --publish 8081 --assets ../outside");
+  expect(await deploy("a.ts")).toMatch(/^2: .*not a visible folder of this project/s);
+});
+
+test.each([
+  ["", "nothing to change"],
+  [", files: [extra.txt]", "deploy it once with all its flags"],
+])("a function without recorded flags is updated without flags unless files would go (%s)", async (keys, said) => {
+  const compose = `{name: fn-a, services: {a: {ports: ["8081:8080"], x-davit: {function: {file: a.ts${keys}}}}}}`;
+  const { run, deploy } = await cluster({ "a.ts": HELLO, "extra.txt": "x", "compose.yaml": compose });
+  await run("deploy --detach");
+  expect(await deploy("a.ts")).toContain(said);
+});
+
+test.each([10, 2_000_000])(
+  "a site of %d bytes keeps its previous files until its files change again",
+  async (bytes) => {
+    const { deploy, write, contentsAt } = await cluster({ "index.html": "one", film: randomBytes(bytes) });
+    await deploy(". --publish 8081");
+    const first = await contentsAt(FILES_FOLDER);
+    write("index.html", "two");
+    expect(await deploy(".")).toContain("the previous assets stay");
+    expect(await deploy(".")).toContain("nothing to change");
+    await deploy(". --publish 8081 -e A=1");
+    expect(await contentsAt(PREVIOUS_FILES_FOLDER)).toBe(first);
+  },
+);
+
+test("previous files are not mounted if they were not public, or if the coordinator has lost them", async () => {
+  const files = { "a.ts": HELLO, "site/index.html": "one", "site/film": randomBytes(2_000_000) };
+  const { deploy, write, contentsAt, images } = await cluster(files);
+  await deploy("a.ts --name shop --publish 8081 --files site");
+  for (const page of ["two", "three"]) {
+    write("site/index.html", page);
+    expect(await deploy("a.ts --name shop --publish 8081 --assets site")).toMatch(/^0: /);
+    expect(await contentsAt(PREVIOUS_FILES_FOLDER)).toBeUndefined();
+    for (const path of new Bun.Glob("**").scanSync({ cwd: images, absolute: true })) rmSync(path);
+  }
+});
+
+test("a deployment names the files and rules that have no effect", async () => {
+  const site = { "dist/index.html": "x", "dist/_redirects": "/a /b\n/api/* https://a.test/:splat 200" };
+  const { deploy } = await cluster({ ...site, "package.json": "{}", "vercel.json": "{}", _headers: "" });
+  const said = await deploy("dist --publish 8081");
+  for (const text of ["../vercel.json is not read", "../_headers is not read", "line 2 of _redirects has no effect"])
+    expect(said).toContain(text);
+});

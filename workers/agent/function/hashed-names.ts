@@ -1,0 +1,35 @@
+// Recognises the assets whose names contain a hash of their contents. A browser that has cached another file for good
+// would never see its next version, so the test for caching is strict. Pure.
+
+/** Frameworks put only hashed files into these folders. */
+const HASHED_FOLDER = /\/(?:_next\/static|_app\/immutable|_astro|_nuxt(?!\/builds))\//;
+/** Matches index-BxK3_a9Z.js of Vite and main.8e3f1a2b.chunk.js of webpack, but also user-settings.js. */
+const POSSIBLE_HASH = /[.-]([\w-]{8}|[\da-f]{9,64})(?:\.chunk)?\.\w+(?:\.map|\.LICENSE\.txt)?$/;
+const CODE_FILE = /\.(?:m?js|css|wasm)$/;
+
+export function mayBeHashed(path: string): boolean {
+  return HASHED_FOLDER.test(path) || POSSIBLE_HASH.test(path);
+}
+
+/** Returns the paths that are surely hashed: all names in their folder may be, and that of a script or style is random. */
+export function findImmutable(paths: Iterable<string>): ReadonlySet<string> {
+  const folders = Map.groupBy(paths, (path) => path.slice(0, path.lastIndexOf("/") + 1));
+  return new Set(
+    [...folders].flatMap(([folder, files]) =>
+      HASHED_FOLDER.test(folder) || (files.every(mayBeHashed) && files.some(hasRandomName)) ? files : [],
+    ),
+  );
+}
+
+/** Returns the paths that outlast an update. A picture or document that its owner has deleted must not be among them. */
+export function findLasting(paths: readonly string[]): readonly string[] {
+  const immutable = findImmutable(paths);
+  return paths.filter((path) => immutable.has(path) || (CODE_FILE.test(path) && mayBeHashed(path)));
+}
+
+function hasRandomName(path: string): boolean {
+  const hash = POSSIBLE_HASH.exec(path)?.[1] ?? "";
+  const isHex = /^[\da-f]+$/.test(hash) && /[a-f]\d/.test(hash);
+  const hasWord = /[a-z]{4}|[A-Z][a-z]{3}/.test(hash);
+  return CODE_FILE.test(path) && (isHex || (/[A-Z]/.test(hash) && !hasWord));
+}
