@@ -33,7 +33,9 @@ type Pair = readonly [ours: Subject, container: Subject];
 export async function measureFunctions(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const folder = mkdtempSync(join(tmpdir(), "davit-bench-"));
   try {
-    const image = await pushImage(cluster, folder, runs);
+    for (let version = 0; version <= runs; version++)
+      writeFileSync(join(folder, `v${version}.ts`), `export default { fetch: () => new Response("v${version}") };\n`);
+    const image = await pushBunImage(cluster, folder);
     const pair = [functionOf(cluster, folder), containerOf(cluster, image)] as const;
     return [await measureChange(cluster, pair, runs), ...(await measureSleep(cluster, pair, image, runs))];
   } finally {
@@ -41,10 +43,8 @@ export async function measureFunctions(cluster: Cluster, runs: number): Promise<
   }
 }
 
-/** Pushes one image that contains Bun and every version of the file. */
-async function pushImage({ lab, nodes }: Cluster, folder: string, runs: number): Promise<string> {
-  for (let version = 0; version <= runs; version++)
-    writeFileSync(join(folder, `v${version}.ts`), `export default { fetch: () => new Response("v${version}") };\n`);
+/** Pushes an image with Bun and the files of the folder, and pulls it on all nodes. */
+export async function pushBunImage({ lab, nodes }: Cluster, folder: string): Promise<string> {
   for (const path of parseLibraryPaths(await runOrThrow(["ldd", process.execPath])))
     cpSync(path, join(folder, path), { dereference: true });
   cpSync(process.execPath, join(folder, "bun"));

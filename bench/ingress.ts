@@ -149,7 +149,7 @@ async function measureRate(lab: Lab, scheme: Scheme, port: number): Promise<numb
   return Number(/Requests\/sec:\s+([\d.]+)/.exec(said)?.[1]);
 }
 
-async function installWrk(): Promise<void> {
+export async function installWrk(): Promise<void> {
   if ((await runCommand(["sh", "-c", "command -v wrk"])).exitCode === 0) return;
   await runOrThrow(["apt-get", "-qq", "update"]);
   await runOrThrow(["apt-get", "-y", "-qq", "--no-install-recommends", "install", "wrk"]);

@@ -1,8 +1,8 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
 // [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [light] [scaling] [functions] [logs] [swarm]
-// [takeover] [standby] [volumes] [restore] [limits] [blobs] [edge] [idle-ten] [init]]. It builds davit, unless
-// DAVIT_BINARY names a binary.
+// [takeover] [standby] [volumes] [restore] [limits] [blobs] [edge] [idle-ten] [init] [function-requests]].
+// It builds davit, unless DAVIT_BINARY names a binary.
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -16,6 +16,7 @@ import { measureBlobs } from "./blobs.ts";
 import { measureCompose } from "./compose.ts";
 import { measureDashboard } from "./dashboard.ts";
 import { measureEdge } from "./edge.ts";
+import { measureFunctionRequests } from "./function-requests.ts";
 import { measureFunctions } from "./functions.ts";
 import { measureLimits } from "./limits.ts";
 import { measureLogSearch } from "./logs.ts";
@@ -63,6 +64,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   light: inCluster(measureLightWaking),
   scaling: inCluster(measureScaling),
   functions: inCluster(measureFunctions),
+  "function-requests": inCluster(measureFunctionRequests, 1),
   blobs: inCluster(measureBlobs, 1),
   edge: measureEdge,
   logs: inCluster(measureLogSearch, 1),
