@@ -39,6 +39,7 @@ Set \`DAVIT_HOST\`, or \`--host ADDRESS\` anywhere in a command:
 | (none) | the cluster of \`davit init\`, or the socket of your own \`davit up\`, otherwise that of \`davit install\` |
 | \`/path/davit.sock\` | a Unix socket; needs no token |
 | \`ssh://[user@]host[:port]\` | over SSH, as root or with sudo, with the keys, jump hosts and known hosts in \`~/.ssh\`; the path of the socket may follow |
+| \`ssh+token://[user@]host[:port]\` | over SSH with a [restricted key](security.md); needs a token |
 | \`http://…\`, \`https://…\` | the HTTP API; needs a token in \`DAVIT_TOKEN\` (\`davit token create\`) |
 
 ## Several clusters
