@@ -137,6 +137,7 @@ export const EXEMPTIONS = [
   "S11 no stable version",
   "S12 resources handed over",
   "S14 task counts as stopped",
+  "S14 watcher died too",
   "S15 engine down",
   "S15 last serving task",
   "S16 run left on other edge nodes",

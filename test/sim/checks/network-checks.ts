@@ -27,6 +27,8 @@ type StaleRule = {
   readonly sinceMs: number;
   readonly lifetime: Host["agentLife"];
   readonly ownersLife: Host["agentLife"];
+  /** The other agents that ran. An idle node relies on one of them to watch the owner. */
+  readonly watchers: readonly Host["agentLife"][];
 };
 
 export class NetworkChecks extends BaseObserver {
@@ -109,8 +111,13 @@ export class NetworkChecks extends BaseObserver {
         left.add(key);
         const known = this.#staleRules.get(key);
         const isSame = known !== undefined && known.lifetime === host.agentLife && known.ownersLife === owner.agentLife;
-        const sinceMs = isSame ? known.sinceMs : nowMs;
-        this.#staleRules.set(key, { sinceMs, lifetime: host.agentLife, ownersLife: owner.agentLife });
+        const hasLostWatcher = isSame && !host.hasMeshTraffic && known.watchers.some((life) => life?.isAlive === false);
+        const sinceMs =
+          isSame && !this.#findings.exempts("S14 watcher died too", hasLostWatcher) ? known.sinceMs : nowMs;
+        const watchers = this.#members()
+          .filter((other) => other !== owner && other.plan.site === host.plan.site && other.agentLife?.isAlive === true)
+          .map(({ agentLife }) => agentLife);
+        this.#staleRules.set(key, { sinceMs, lifetime: host.agentLife, ownersLife: owner.agentLife, watchers });
         this.#findings.check(
           "S14 route to a dead task",
           nowMs - sinceMs <= withinMs,
