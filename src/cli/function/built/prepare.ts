@@ -137,7 +137,6 @@ function prepareServer(root: string, cwd: string, server: Server, start: string)
     ...command.ignored.map((part) => `'${part}' of the start command has no effect: only ${entry} runs`),
   ];
   const variables = {
-    ...command.variables,
     [FILE_VARIABLES.start]: start,
     ...(framework?.hashedAssets && { [FILE_VARIABLES.hashedAssets]: JSON.stringify(framework.hashedAssets) }),
   };
@@ -187,6 +186,7 @@ function loaderCode(server: Server, isMain: boolean): string {
   const origin = server.framework?.originVariable;
   const port = `process.env.${RUNTIME_VARIABLES.localPort}`;
   return `if (!process.cwd().endsWith("/${WORKING_DIRECTORY}")) process.chdir(process.env.${FILE_VARIABLES.files});
+for (const [name, value] of ${JSON.stringify(Object.entries(server.command.variables))}) process.env[name] ??= value;
 ${origin === undefined ? "" : `if (${port}) process.env.${origin} ??= "http://127.0.0.1:" + ${port};`}
 const path = require("node:fs").realpathSync(${JSON.stringify(targetOf(server, server.entry))});
 process.argv.splice(2, Infinity, ...${JSON.stringify(server.command.words.slice(1))});
