@@ -3,18 +3,17 @@
 // nodes have its data and which have outdated copies. Pure.
 
 import { folderTiesOf, leavingAdvice, nodeOfPin, type TiedTask, unpinnedLine } from "../core/facts/host-folders.ts";
+import { volumeNames } from "../core/facts/per-replica-volumes.ts";
 import { dataNodesOf } from "../core/facts/tied-nodes.ts";
-import { nodeName } from "../core/commands/volumes/volume-deletions.ts";
-import { engineDownCondition } from "../core/facts/nodes.ts";
+import { engineDownCondition, nodeName } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
 import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
 import { isOnlyReplicaLeft } from "../core/facts/volume-replicas.ts";
 import type { Node, Service, Task, Volume } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { unavailableFolders } from "../core/place/place.ts";
-import { volumeNames } from "../core/place/placement-request.ts";
-import { recoveryAdvice } from "../core/problems/data-advice.ts";
-import { addDataHostCommand } from "../core/restore/add-again.ts";
+import { recoveryAdvice } from "../core/volumes/data-advice.ts";
+import { addDataHostCommand } from "../core/facts/add-again.ts";
 import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 

@@ -2,12 +2,12 @@
 // Pure.
 
 import type { ServiceExplainView } from "../contract/services.ts";
-import { specOf } from "../core/commands/versions.ts";
+import { specOf } from "../core/facts/current-version.ts";
 import { taskName } from "../core/facts/tasks.ts";
 import type { Node, Service } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
-import { renderConstraint } from "../core/place/constraint.ts";
-import { findUnmetConstraint } from "../core/place/node-constraints.ts";
+import { renderConstraint } from "../core/facts/constraint.ts";
+import { findUnmetConstraint } from "../core/facts/node-constraints.ts";
 import { explainService } from "../core/plan/explain.ts";
 import { optionalField } from "./view-helpers.ts";
 

@@ -5,7 +5,7 @@ import type * as contract from "../contract/grants.ts";
 import { changeGrants } from "../core/commands/grants.ts";
 import { isActiveToken } from "../core/commands/tokens.ts";
 import { grantWarnings } from "../core/confinement/grant-warnings.ts";
-import { missingGrantsOf } from "../core/confinement/missing-grants.ts";
+import { missingGrantsOf } from "../core/grants/missing-grants.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import { matchesStack, patternsOverlap } from "../core/model/stack-name.ts";
 import type { State } from "../core/model/world.ts";

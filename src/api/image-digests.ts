@@ -4,7 +4,7 @@
 import type { ImageCheckView } from "../contract/images.ts";
 import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
 import { shouldResolveTag, runningDigest } from "../core/commands/image-digests.ts";
-import { currentVersion } from "../core/commands/versions.ts";
+import { currentVersion } from "../core/facts/current-version.ts";
 import { mainSiteNodes } from "../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";

@@ -3,7 +3,7 @@
 // jobs, the command does not wait, and only reports when the job runs next.
 
 import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "../core/commands/jobs.ts";
-import { currentVersion } from "../core/commands/versions.ts";
+import { currentVersion } from "../core/facts/current-version.ts";
 import { deploymentKey, runsOf } from "../core/facts/jobs.ts";
 import { taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";

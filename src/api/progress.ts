@@ -2,8 +2,8 @@
 // result includes a message that explains the wait. Pure.
 
 import type { ProgressView } from "../contract/system.ts";
-import { currentVersion } from "../core/commands/versions.ts";
 import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
+import { currentVersion } from "../core/facts/current-version.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import {
   engineDownCondition,
@@ -34,11 +34,12 @@ import type { Rollout } from "../core/model/rollout.ts";
 import { isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
-import { nodesForTemplates } from "../core/place/node-constraints.ts";
+import { nodesForTemplates } from "../core/facts/node-constraints.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
 import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
-import { type ServiceSummary, summarizeService } from "./services.ts";
+import type { ServiceSummary } from "./service-summary.ts";
+import { summarizeService } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 
 /** After this many failed attempts, a task counts as failing persistently. */

@@ -1,6 +1,7 @@
 // Handles the API endpoints for services and builds their views. A service's view shows its desired state beside its
 // actual state.
 
+import { currentVersion, specOf } from "../core/facts/current-version.ts";
 import { folderNodeNamesOf } from "../core/facts/host-folders.ts";
 import type { Command } from "../core/commands/command.ts";
 import { deployOneService } from "../core/commands/deploy-one-service.ts";
@@ -18,7 +19,7 @@ import { editedFileWarnings } from "../core/commands/checks/check-edited-files.t
 import { changedVolumeWarnings } from "../core/facts/changed-volumes.ts";
 import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.ts";
 import { startService, stopService } from "../core/commands/stop-start.ts";
-import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
+import { versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
 import { isEdgeNode } from "../core/facts/sites.ts";
 import {
@@ -45,8 +46,8 @@ import { desiredReplicas, isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { ClusterUsage } from "../core/place/cluster-usage.ts";
-import { supportsAnyPlatform } from "../core/place/constraint.ts";
-import { findUnmetConstraint } from "../core/place/node-constraints.ts";
+import { supportsAnyPlatform } from "../core/facts/constraint.ts";
+import { findUnmetConstraint } from "../core/facts/node-constraints.ts";
 import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
 import { buildServiceSection } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
@@ -59,6 +60,7 @@ import { logStream } from "./logs/log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
 import { serviceProblem } from "./service-problem.ts";
+import type { ServiceSummary } from "./service-summary.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
 
@@ -202,27 +204,6 @@ function wholeSpecHandlers(deps: ApiDependencies) {
 function tasksOf(world: World, serviceId: string): readonly Task[] {
   return [...world.state.task.values()].filter((task) => task.serviceId === serviceId);
 }
-
-/** A service with its current tasks, computed once for the service view and the progress view. */
-export type ServiceSummary = {
-  readonly service: Service;
-  readonly version: ServiceVersion;
-  /** All stored tasks, including those that have ended. */
-  readonly tasks: readonly Task[];
-  /** The tasks that should run and are not being removed from load balancing. */
-  readonly activeTasks: readonly Task[];
-  /**
-   * The active tasks that count as the service's replicas. While two versions run side by side, only the tasks of the
-   * serving version count.
-   */
-  readonly serving: readonly Task[];
-  readonly runningCount: number;
-  readonly healthy: readonly Task[];
-  /** The number of tasks that the service should have. */
-  readonly desiredTaskCount: number;
-  /** True if the service has no active tasks, and no task is still stopping on a reachable node. */
-  readonly hasNoTasksLeft: boolean;
-};
 
 /** Groups all tasks by service id in one pass, for listing many services. */
 export function tasksByService(world: World): ReadonlyMap<string, readonly Task[]> {

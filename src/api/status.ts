@@ -5,8 +5,8 @@
 import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
 import { dismissRestoreWarnings } from "../core/commands/restore.ts";
-import { currentVersion } from "../core/commands/versions.ts";
 import { withAdminNotes } from "../core/confinement/hidden-texts.ts";
+import { currentVersion } from "../core/facts/current-version.ts";
 import { hasFailed, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import type { Service, Task } from "../core/model/records.ts";
 import { type State, versionKey } from "../core/model/world.ts";
@@ -14,7 +14,7 @@ import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import { placementProblems } from "../core/problems/placement.ts";
 import { groupMissing } from "../core/problems/restore.ts";
-import { addDataHostCommand } from "../core/restore/add-again.ts";
+import { addDataHostCommand } from "../core/facts/add-again.ts";
 import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";

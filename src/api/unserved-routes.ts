@@ -4,7 +4,7 @@ import { closedPortReason } from "../core/facts/served-ports.ts";
 import { isOnLostNode, taskName } from "../core/facts/tasks.ts";
 import type { TaskId } from "../core/model/ids.ts";
 import type { World } from "../core/model/world.ts";
-import type { ServiceSummary } from "./services.ts";
+import type { ServiceSummary } from "./service-summary.ts";
 
 type UnservedRoute = { readonly route: string; readonly taskId: TaskId; readonly reason: string };
 

@@ -9,9 +9,10 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, type ImageBlob } from "../core/model/image.ts";
 import { formatAmount, limitHint, limitOf, LIMITS } from "../core/model/limits.ts";
 import { UPLOAD_RETENTION_MS } from "../images/blob-store.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { Log } from "../ports/log.ts";
 import type { Backend } from "./backend.ts";
 import type { Actor } from "./context.ts";
-import type { ApiOptions } from "./dependencies.ts";
 import type { OpenStreams } from "./open-streams.ts";
 
 const CHECK_INTERVAL_MS = 5_000;
@@ -27,10 +28,12 @@ type Uploader = {
   readonly layers: Map<string, PendingFile>;
 };
 
+type QuotaOptions = { readonly clock: Pick<Clock, "after">; readonly log: Log };
+
 export class UploadQuotas {
   readonly #backend: Pick<Backend, "world" | "revision" | "nowMs" | "blobs">;
   readonly #streams: Pick<OpenStreams, "tokenErrorOf">;
-  readonly #options: Pick<ApiOptions, "clock" | "log">;
+  readonly #options: QuotaOptions;
   readonly #uploaders = new Map<string, Uploader>();
   #inImages: { readonly revision: number; readonly digests: ReadonlySet<string> } | undefined;
   #isCheckScheduled = false;
@@ -38,7 +41,7 @@ export class UploadQuotas {
   constructor(
     backend: Pick<Backend, "world" | "revision" | "nowMs" | "blobs">,
     streams: Pick<OpenStreams, "tokenErrorOf">,
-    options: Pick<ApiOptions, "clock" | "log">,
+    options: QuotaOptions,
   ) {
     this.#backend = backend;
     this.#streams = streams;

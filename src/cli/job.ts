@@ -11,7 +11,7 @@ import { waitForOperation } from "./poll.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeJobNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
-import { formatAge, formatDuration } from "./render/units.ts";
+import { formatAge, formatDuration } from "../client/units.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "./logs/flags.ts";
 import { printLogs } from "./logs/print.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";

@@ -11,7 +11,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printR
 import { EXIT } from "./exit-codes.ts";
 import { completeChannelNames, variadicRefArgument } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
-import { formatAge } from "./render/units.ts";
+import { formatAge } from "../client/units.ts";
 
 type JsonFlags = { readonly json: boolean };
 type AddFlags = JsonFlags & { readonly name?: string; readonly file?: string; readonly replace: boolean };

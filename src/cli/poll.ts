@@ -6,7 +6,7 @@
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
-import { formatDuration } from "./render/units.ts";
+import { formatDuration } from "../client/units.ts";
 
 const POLL_INTERVAL_MS = 300;
 /** How long a command retries while the coordinator is unreachable. A restart takes only seconds. */

@@ -6,7 +6,7 @@ import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { truncate, renderTable } from "./render/table.ts";
-import { formatAge, shortImage } from "./render/units.ts";
+import { formatAge, shortImage } from "../client/units.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 

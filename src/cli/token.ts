@@ -10,7 +10,7 @@ import { matchesStack } from "../core/model/stack-name.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeTokenNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
-import { formatAge, shortId } from "./render/units.ts";
+import { formatAge, shortId } from "../client/units.ts";
 
 type CreateFlags = {
   readonly role?: Role;

@@ -11,7 +11,7 @@ import { parseDuration } from "./durations.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { hasAttemptFailed } from "./render/tasks.ts";
-import { formatDuration } from "./render/units.ts";
+import { formatDuration } from "../client/units.ts";
 import { RepeatedFailures } from "./repeated-failures.ts";
 
 /** A service to wait for. Its name is kept for display, even after the service is removed. */

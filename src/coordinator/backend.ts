@@ -12,7 +12,7 @@ import type {
 import type { Command, CommandContext } from "../core/commands/command.ts";
 import { checkNodeRemoval } from "../core/commands/checks/check-node-removal.ts";
 import { withinLimits } from "../core/commands/limits.ts";
-import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
+import { mountsVolume } from "../core/facts/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
@@ -22,21 +22,18 @@ import { guardSecretValues } from "../core/confinement/secret-values.ts";
 import { guardSharedNames } from "../core/confinement/shared-names.ts";
 import { guardTokenContent } from "../core/confinement/token-content.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type TokenId } from "../core/model/ids.ts";
+import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { State, World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
 import { engineDownCondition, isOfflineEdgeNode, nodesAtSameAddress } from "../core/facts/nodes.ts";
 import { hasReleasedResources, isCompleted, isDesiredOrNotTerminated, leasedTasks } from "../core/facts/tasks.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { NextRunTime } from "../core/model/job.ts";
-import type { Hasher } from "../ports/hasher.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
-import type { Random } from "../ports/random.ts";
 import type { Store } from "../ports/store.ts";
 import { uninstallFromHost } from "../ssh/bootstrap/remove-host.ts";
 import type { AgentCalls } from "./agent-client/agent-calls.ts";
+import { type ContextSources, commandContextFactory } from "./command-context.ts";
 import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -54,7 +51,7 @@ import { startLineMatcher } from "./logs/line-matcher.ts";
 import { isEdgeNode } from "../core/facts/sites.ts";
 import { REMOVAL_SCRIPT_FILE } from "../ssh/bootstrap/removal.ts";
 
-export type BackendInput = {
+export type BackendInput = ContextSources & {
   readonly queue: CommitQueue;
   readonly store: Pick<Store, "events" | "audit">;
   readonly coordinator: Pick<
@@ -99,13 +96,7 @@ export type BackendInput = {
   readonly encryptSecret: Backend["encryptSecret"];
   /** Maps a certificate's name to a stable number from 0 to 1, which spreads renewals over time. */
   readonly jitterOf: (name: string) => number;
-  /** True if DNS records can be set for ACME challenges. */
-  readonly hasDnsHook: boolean;
   readonly epoch: number;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly hasher: Hasher;
-  readonly nextRunTime: NextRunTime;
   readonly auditLog: Pick<AuditLogController, "add" | "flush">;
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
@@ -118,21 +109,6 @@ export type BackendInput = {
   readonly ownNodeId: Backend["ownNodeId"];
   readonly storage: Backend["storageStatus"];
 };
-
-/** Returns a factory for the context that each command receives in addition to the state. */
-export function commandContextFactory(
-  input: Pick<BackendInput, "clock" | "random" | "hasher" | "nextRunTime" | "hasDnsHook">,
-): () => CommandContext {
-  const { clock, random, hasher, nextRunTime, hasDnsHook } = input;
-  return () => ({
-    nowMs: clock.nowMs(),
-    newId: idSourceFrom(idFromBytes(random.bytes(ID_BYTES))),
-    hash: (text) => hasher.hash(text),
-    hashBytes: (bytes) => hasher.hashBytes(bytes),
-    nextRunTime,
-    hasDnsHook,
-  });
-}
 
 /** Creates the backend of the API for the real coordinator. */
 export function createBackend(input: BackendInput): Backend {

@@ -17,7 +17,7 @@ import type { Log } from "../ports/log.ts";
 import type { AgentDialer } from "../ports/node-session.ts";
 import type { ConfirmPrimary } from "../ports/pair.ts";
 import type { Random } from "../ports/random.ts";
-import { commandContextFactory } from "./backend.ts";
+import { commandContextFactory } from "./command-context.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesBuilder } from "./documents/routes-documents.ts";

@@ -9,7 +9,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { secretValueProblem } from "../core/model/secret.ts";
 import { invalidUploadError, NEEDS_PROGRAM_MESSAGE } from "./load-upload.ts";
 import type { ComposeUpload } from "./protocol.ts";
-import type { Upstream } from "./tab.ts";
+import type { Upstream } from "./upstream.ts";
 
 /**
  * Returns the deploy plan. If the user has confirmed the plan, applies the plan. Throws if the stack has changed since

@@ -7,7 +7,8 @@ import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
 import type { Assets } from "./assets.ts";
 import type { Session } from "./logins.ts";
 import type { PageMessage } from "./protocol.ts";
-import { Tab, type Upstream } from "./tab.ts";
+import { Tab } from "./tab.ts";
+import type { Upstream } from "./upstream.ts";
 
 const BASE_CSP = "default-src 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'";
 const SECURITY_HEADERS = {

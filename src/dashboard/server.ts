@@ -5,7 +5,7 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Assets } from "./assets.ts";
 import { DashboardHandler, type AccessPolicy } from "./handler.ts";
 import { LoginSessions } from "./logins.ts";
-import type { Upstream } from "./tab.ts";
+import type { Upstream } from "./upstream.ts";
 
 /**
  * The accepted Host headers. Any other host name indicates DNS rebinding. Any port is accepted, because the port

@@ -4,7 +4,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { createClient } from "../client/client.ts";
-import type { Upstream } from "./tab.ts";
+import type { Upstream } from "./upstream.ts";
 
 export function socketUpstream(socketPath: string, token: string, loadUpload: Upstream["loadUpload"]): Upstream {
   const dial = async (): Promise<Socket> => {

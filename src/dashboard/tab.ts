@@ -2,28 +2,14 @@
 // coordinator validates the input and checks roles.
 
 import type { ExecStream } from "../client/exec.ts";
-import type { DavitClient } from "../client/types.ts";
-import type { LoadResult } from "../compose/load.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { Outbox } from "./outbox.ts";
-import {
-  REQUEST_ROUTES,
-  type Call,
-  type ComposeUpload,
-  STREAM_ROUTES,
-  type PageMessage,
-  type ServerMessage,
-} from "./protocol.ts";
+import { REQUEST_ROUTES, type Call, STREAM_ROUTES, type PageMessage, type ServerMessage } from "./protocol.ts";
+import type { Upstream } from "./upstream.ts";
 
 /** The maximum number of open calls per tab. A page normally has about five. */
 const MAX_OPEN_CALLS = 64;
 const SHELL_ARGV = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
-
-export type Upstream = {
-  readonly client: DavitClient;
-  /** Runs `loadUpload` of load-upload.ts. `caller` is the stack of the user's token, or else the token's name. */
-  readonly loadUpload: (upload: ComposeUpload, caller: string) => Promise<LoadResult>;
-};
 
 type OpenCall = { readonly outbox: Outbox; readonly cancel: AbortController; shell?: Promise<ExecStream> };
 

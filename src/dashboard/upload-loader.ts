@@ -5,7 +5,7 @@ import type { LoadResult } from "../compose/load.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { SerialQueue } from "../core/model/serial-queue.ts";
 import type { ComposeUpload } from "./protocol.ts";
-import type { Upstream } from "./tab.ts";
+import type { Upstream } from "./upstream.ts";
 
 export type LoadReply =
   | { readonly result: LoadResult }

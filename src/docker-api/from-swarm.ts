@@ -24,7 +24,7 @@ import {
   type ServiceSpec,
 } from "../core/model/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "../core/model/update-policy.ts";
-import { parseConstraint, renderConstraint } from "../core/place/constraint.ts";
+import { parseConstraint, renderConstraint } from "../core/facts/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

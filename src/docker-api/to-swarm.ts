@@ -15,7 +15,7 @@ import {
   type ServiceSpec,
 } from "../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../core/model/update-policy.ts";
-import { parseConstraint, renderConstraint } from "../core/place/constraint.ts";
+import { parseConstraint, renderConstraint } from "../core/facts/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

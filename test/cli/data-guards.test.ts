@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
 import { confinedTo } from "../api/confined/set-up.ts";
 import { Harness } from "./harness.ts";
 import { mountLogsToo, N1, N2, serveShopWithReplacedData } from "./served-shop.ts";

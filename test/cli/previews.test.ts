@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { commandContextFactory } from "../../src/coordinator/backend.ts";
+import { commandContextFactory } from "../../src/coordinator/command-context.ts";
 import { PreviewController } from "../../src/coordinator/scheduler/preview-controller.ts";
 import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";

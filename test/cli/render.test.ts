@@ -10,7 +10,7 @@ import { progressLines } from "../../src/cli/render/progress.ts";
 import { truncate, renderTable } from "../../src/cli/render/table.ts";
 import { renderTasks } from "../../src/cli/render/tasks.ts";
 import { formatBytes } from "../../src/core/model/format-bytes.ts";
-import { formatAge, formatDuration } from "../../src/cli/render/units.ts";
+import { formatAge, formatDuration } from "../../src/client/units.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { renderScreen } from "./harness.ts";
 import { nodeView, NOW_MS, progressView, taskView } from "./views.ts";

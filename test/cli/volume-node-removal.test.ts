@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { nextLineage } from "../../src/core/model/data-history.ts";
-import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
 import { deploy } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";

@@ -5,7 +5,7 @@ import { autoPromote } from "../../src/core/commands/volumes/promote-volume-repl
 import { nextTransferAction } from "../../src/core/commands/volumes/transfer-stages.ts";
 import { importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
 import { volumeProblems } from "../../src/core/problems/volumes.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";

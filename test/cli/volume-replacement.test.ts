@@ -5,7 +5,7 @@ import { autoPromote } from "../../src/core/commands/volumes/promote-volume-repl
 import { importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { nextLineage } from "../../src/core/model/data-history.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
+import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
 import { volumeProblems } from "../../src/core/problems/volumes.ts";
 import { Harness } from "./harness.ts";
 import { mountLogsToo, N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";

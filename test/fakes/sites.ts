@@ -2,7 +2,7 @@
 
 import { expect } from "vitest";
 import type { TaskTemplate } from "../../src/core/model/service-spec.ts";
-import { parseConstraint } from "../../src/core/place/constraint.ts";
+import { parseConstraint } from "../../src/core/facts/constraint.ts";
 import { template, WorldModel } from "./world-model.ts";
 
 /** Adds n1 in the main site, shop1 and shop2 in the site shop, and lab1 in the site lab. */

@@ -2,8 +2,8 @@
 // and reports those versions. The coordinator relies on the reports. For example, it stops a task only after all nodes
 // have removed the task from their routes.
 
+import { type DocumentVersion, compareDocumentVersions } from "../../src/core/model/document-version.ts";
 import type { ServiceId, TaskId } from "../../src/core/model/ids.ts";
-import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/assignments.ts";
 import { deepEqual } from "../../src/core/model/canonical.ts";
 import type { AppliedFrame } from "../../src/core/protocol/frames.ts";
 import type { RoutesStore } from "./state/routes-store.ts";

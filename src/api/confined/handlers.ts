@@ -5,7 +5,7 @@ import { confinementOfScopes } from "../../auth/roles.ts";
 import type { Contract } from "../../contract/api.ts";
 import { resolveService } from "../../core/commands/resolve.ts";
 import { addressFilter, filteredError, textFilter } from "../../core/confinement/hidden-texts.ts";
-import { missingImageGrants } from "../../core/confinement/missing-grants.ts";
+import { missingImageGrants } from "../../core/grants/missing-grants.ts";
 import type { Backend } from "../backend.ts";
 import type { Handlers } from "../bind.ts";
 import type { Actor } from "../context.ts";

@@ -3,7 +3,7 @@
 // with an empty volume anywhere else.
 
 import { keptDataWarning } from "../../core/commands/volumes/kept-volumes.ts";
-import { volumeExists } from "../../core/commands/volumes/volume-deletions.ts";
+import { volumeExists } from "../../core/facts/removed-volumes.ts";
 import { uncopyableReason } from "../../core/facts/volume-transfers.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";

@@ -2,10 +2,10 @@
 
 import type * as contract from "../../contract/volumes.ts";
 import { unchanged } from "../../core/commands/command.ts";
-import { specOf } from "../../core/commands/versions.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import { resolveDataSource } from "../../core/commands/volumes/volume-transfers.ts";
 import { confinedPatternsOf } from "../../core/facts/confined-stacks.ts";
+import { specOf } from "../../core/facts/current-version.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { decodeFolder } from "../../core/model/folder-contents.ts";
 import { isStackName } from "../../core/model/stack-name.ts";

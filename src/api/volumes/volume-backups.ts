@@ -17,11 +17,9 @@ import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { hasProtectedBackups } from "../../core/commands/volumes/protected-backups.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
-  backupRecordOf,
   backUpVolume,
   cancelRestore,
   withLastUsedBackupSettings,
-  repositoryOf,
   type RestoreInput,
   restoreNewVolume,
   restoreVolume,
@@ -35,6 +33,8 @@ import {
   lastBackupWarnings,
   missingRepositoryHint,
   newerBackupWarning,
+  backupRecordOf,
+  repositoryOf,
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";

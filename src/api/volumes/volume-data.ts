@@ -14,6 +14,7 @@ import {
   startedTransfers,
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "../../core/commands/volumes/move-space.ts";
+import { nodeName } from "../../core/facts/nodes.ts";
 import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
 import { checkDeletesOnlyCurrentData, checkNoOtherData } from "../../core/facts/volume-replicas.ts";
 import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
@@ -32,7 +33,6 @@ import type { ApiDependencies } from "../dependencies.ts";
 import type { OpenStream } from "../open-streams.ts";
 import { volumeView } from "./volume-views.ts";
 import { recordEmptiedVolume } from "../../core/commands/volumes/backup-results.ts";
-import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import { prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;

@@ -1,21 +1,17 @@
 // Builds the API views of volumes.
 
+import { volumeExists } from "../../core/facts/removed-volumes.ts";
 import { nodesUsingVolume } from "../../core/facts/tied-nodes.ts";
 import {
   formerServicesOf,
   mountsVolume,
   runningTasksByVolume,
   servicesWithOldTasksUsing,
-} from "../../core/commands/volumes/volume-users.ts";
-import {
-  deletionBlocker,
-  isNodeAway,
-  volumeExists,
-  nodeName,
-  pinOfCurrentData,
-} from "../../core/commands/volumes/volume-deletions.ts";
-import { otherVolumesToSwitch, sameMomentOf } from "../../core/commands/volumes/volume-groups.ts";
-import { clusterOf } from "../../core/facts/nodes.ts";
+} from "../../core/facts/volume-users.ts";
+import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/volume-deletions.ts";
+import { upgradeWaitReason } from "../../core/protocol/volume-operations.ts";
+import { otherVolumesToSwitch, sameMomentOf } from "../../core/volumes/volume-groups.ts";
+import { clusterOf, isNodeAway, nodeName } from "../../core/facts/nodes.ts";
 import { nonTemplateVolumes, perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
 import {
@@ -25,7 +21,7 @@ import {
   staleDataNodesOf,
   writesInOldCopiesOf,
 } from "../../core/facts/volume-replicas.ts";
-import { jobsDelayingTransfer, transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
+import { jobsDelayingTransfer, transferOf } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";

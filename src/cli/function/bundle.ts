@@ -4,7 +4,8 @@
 import { readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";
 import { textOfFile } from "../../compose/tree/disk.ts";
-import type { Bundle, BundleMessage } from "../../compose/x-davit/function.ts";
+import type { BundleMessage } from "../../compose/x-davit/function-files.ts";
+import type { Bundle } from "../../compose/x-davit/function.ts";
 import {
   BUNDLE_FOLDER,
   BUNDLE_MAIN,

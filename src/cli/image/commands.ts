@@ -9,7 +9,7 @@ import { EXIT } from "../exit-codes.ts";
 import { completeImageNames, variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge } from "../../client/units.ts";
 import type { PushOptions } from "./push.ts";
 
 const STACK_FLAG = {

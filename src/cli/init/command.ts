@@ -3,17 +3,10 @@
 
 import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../context.ts";
-import { SSH_FLAGS, type SshFlags } from "../node/add.ts";
+import { SSH_FLAGS } from "../node/add.ts";
 import { variadicRefArgument } from "../refs.ts";
-import { CLUSTER_OPTION_FLAGS, type InstallFlags } from "../system/install.ts";
-
-export type InitFlags = SshFlags &
-  Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {
-    readonly name?: string;
-    readonly noStandby: boolean;
-    readonly dryRun: boolean;
-    readonly yes: boolean;
-  };
+import { CLUSTER_OPTION_FLAGS } from "../system/install.ts";
+import type { InitFlags } from "./run.ts";
 
 export const init = buildCommand<InitFlags, string[], CliContext>({
   docs: {

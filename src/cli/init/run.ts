@@ -11,18 +11,31 @@ import { checkContextName, warnIfEnvOverridesContext } from "../clusters/command
 import { DEFAULT_CONTEXT, readContexts } from "../clusters/saved-contexts.ts";
 import { addressesOf, connectTo } from "../connect.ts";
 import { askConfirmation, type CliContext, printInfo, printResult } from "../context.ts";
-import { detailsOf, readSudoPassword } from "../node/add.ts";
+import { detailsOf, readSudoPassword, type SshFlags } from "../node/add.ts";
 import { JoinProgressPrinter } from "../node/join-progress.ts";
 import { JoinPrompts } from "../node/join-prompts.ts";
 import { isDetached } from "../poll.ts";
-import { checkIsBuiltBinary, checkUpFlags, mergeFlags } from "../system/install.ts";
+import {
+  checkIsBuiltBinary,
+  checkUpFlags,
+  mergeFlags,
+  CLUSTER_OPTION_FLAGS,
+  type InstallFlags,
+} from "../system/install.ts";
 import type { UpFlags } from "../system/unit.ts";
 import { findBinary } from "../upgrade/binaries.ts";
-import type { InitFlags } from "./command.ts";
 import { inspectHost, type OpenHost } from "./inspect.ts";
 import { findProblems, newKeysOf, type Plan, planInit, renderPlan } from "./plan.ts";
 import { checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
 import { chooseContextName, saveContext, saveHostKeys } from "./user-files.ts";
+
+export type InitFlags = SshFlags &
+  Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {
+    readonly name?: string;
+    readonly noStandby: boolean;
+    readonly dryRun: boolean;
+    readonly yes: boolean;
+  };
 
 export async function initCluster(context: CliContext, flags: InitFlags, targets: readonly string[]): Promise<void> {
   const { env } = context;

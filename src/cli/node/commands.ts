@@ -13,7 +13,7 @@ import { variadicRefArgument, completeNodeNames, NODE_REF } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge, formatDuration } from "../render/units.ts";
+import { formatAge, formatDuration } from "../../client/units.ts";
 import { nodeAdd } from "./add.ts";
 import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";

@@ -3,7 +3,7 @@
 import type { NodePatch, NodeView } from "../../contract/nodes.ts";
 import { formatBandwidth, parseBandwidth } from "../../core/model/bandwidth.ts";
 import { parseDuration } from "../durations.ts";
-import { formatDuration } from "../render/units.ts";
+import { formatDuration } from "../../client/units.ts";
 
 export type LinkFlags = { readonly lease?: string; readonly bandwidth?: string };
 

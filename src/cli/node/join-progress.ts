@@ -6,7 +6,7 @@ import { type CliContext, printInfo } from "../context.ts";
 import { sanitize } from "../render/sanitize.ts";
 import { type Colorize, createColorizer } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
-import { formatDuration } from "../render/units.ts";
+import { formatDuration } from "../../client/units.ts";
 
 /** A step's duration is printed only if the step took at least this long. */
 const MIN_SHOWN_DURATION_MS = 100;

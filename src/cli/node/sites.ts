@@ -8,7 +8,7 @@ import { formatBandwidth } from "../../core/model/bandwidth.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printJson, printResult } from "../context.ts";
 import { renderTable } from "../render/table.ts";
-import { formatDuration } from "../render/units.ts";
+import { formatDuration } from "../../client/units.ts";
 import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
 
 type Site = { readonly name: string; readonly nodes: readonly NodeView[] };

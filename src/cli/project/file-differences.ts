@@ -2,7 +2,7 @@
 
 import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { usedConfigIds } from "../../core/assignments/assignments.ts";
+import { usedConfigIds } from "../../core/facts/used-configs.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { StackSpec, TaskTemplate, VolumeSpec } from "../../core/model/service-spec.ts";
 import { storedFoldersOf } from "../../core/model/stored-folder.ts";

@@ -6,7 +6,7 @@ import type { ClusterProblem, StatusView } from "../../contract/status.ts";
 import { toSingleLine } from "./sanitize.ts";
 import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
-import { formatAge } from "./units.ts";
+import { formatAge } from "../../client/units.ts";
 
 export function renderProblems({ problems, stack }: StatusView, colorize: Colorize): string {
   const scope = stack === undefined ? "" : ` in stack ${stack}`;

@@ -6,7 +6,7 @@ import { type CliContext, printResult } from "../context.ts";
 import { sanitize } from "./sanitize.ts";
 import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
 import { truncate, renderTable } from "./table.ts";
-import { formatAge, shortId, shortImage } from "./units.ts";
+import { formatAge, shortId, shortImage } from "../../client/units.ts";
 
 /** Maximum width of the REASON column. `--json` shows longer reasons in full. */
 const MAX_REASON_WIDTH = 100;

@@ -23,7 +23,7 @@ import { variadicRefArgument, completeServiceNames, completeScaleArguments } fro
 import { truncate, renderTable } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
-import { shortId, shortImage } from "../render/units.ts";
+import { shortId, shortImage } from "../../client/units.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,

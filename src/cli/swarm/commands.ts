@@ -2,8 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { CliContext, Commands } from "../context.ts";
-
-export type ImportFlags = { readonly from: string; readonly output: string };
+import type { ImportFlags } from "./import.ts";
 
 const swarmImport = buildCommand<ImportFlags, [], CliContext>({
   docs: {

@@ -9,9 +9,10 @@ import { type Files, filesOf, findRefusals } from "../../swarm-import/files.ts";
 import { translateSwarm } from "../../swarm-import/translate.ts";
 import { hashBytes, readDiskFile } from "../compose-disk.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
-import type { ImportFlags } from "./commands.ts";
 import { parseManager, readSwarm } from "./read-swarm.ts";
 import { renderReport, REPORT_TITLE } from "./report.ts";
+
+export type ImportFlags = { readonly from: string; readonly output: string };
 
 const REPORT_FILE = "report.txt";
 

@@ -6,7 +6,7 @@ import type { RecoveryView } from "../../contract/system.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge } from "../../client/units.ts";
 
 export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: {

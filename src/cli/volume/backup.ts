@@ -20,7 +20,7 @@ import { waitForOperation } from "../poll.ts";
 import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge } from "../../client/units.ts";
 import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { warnIfLeavingHostFolders, warnOfUnmetConstraints } from "./node-change-warnings.ts";

@@ -17,7 +17,7 @@ import {
 } from "../context.ts";
 import { variadicRefArgument, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge } from "../../client/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";

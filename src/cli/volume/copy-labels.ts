@@ -3,7 +3,7 @@
 
 import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge } from "../../client/units.ts";
 
 export function withNotes(label: string, ...notes: readonly (string | undefined)[]): string {
   const text = notes.filter((note) => note !== undefined).join(", ");

@@ -9,7 +9,7 @@ import { validateTarStream } from "../../core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached, waitForOperation } from "../poll.ts";
 import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
-import { formatDuration } from "../render/units.ts";
+import { formatDuration } from "../../client/units.ts";
 import {
   withAcceptedVersion,
   DEFAULT_TIMEOUT_MS,

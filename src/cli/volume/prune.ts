@@ -5,7 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { variadicRefArgument, completeVolumeNames } from "../refs.ts";
-import { formatAge } from "../render/units.ts";
+import { formatAge } from "../../client/units.ts";
 import { type Deletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
 import { isNodeReady, worstRiskAbove } from "../../core/volumes/data-risk.ts";
 import {

@@ -4,7 +4,6 @@
 import { isImageName } from "../../core/model/image-name.ts";
 import { builtImageName } from "../../core/model/image.ts";
 import type { IngressSpec } from "../../core/model/ingress.ts";
-import type { NextRunTime } from "../../core/model/job.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
@@ -20,10 +19,7 @@ import {
 } from "../../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../core/model/update-policy.ts";
 import { withExposedPorts } from "../../core/assignments/readiness-ports.ts";
-import type { KeyRow, SpecPart } from "../keys/row.ts";
-import type { KnownKeys } from "../keys/support.ts";
-import type { ReadFile } from "../tree/disk.ts";
-import type { Environment } from "../tree/interpolate.ts";
+import type { SpecPart } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
@@ -32,49 +28,20 @@ import { withProgramFiles } from "../x-davit/program.ts";
 import { readScale } from "../x-davit/scale.ts";
 import { readOnLeaseLost, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
-import type { Configs } from "./configs.ts";
 import { readMode, readPlacement, readResources, readRestart, readUpdate } from "./deploy.ts";
 import { readEnvFiles, readLabelFiles } from "./env-files.ts";
 import { readFields } from "./fields.ts";
 import { readHealth } from "./health.ts";
 import { readHooks } from "./hooks.ts";
-import type { LocalMounts } from "./local-mounts.ts";
 import { readMounts, readTmpfs } from "./mounts.ts";
 import { comparePorts, readPorts } from "./ports.ts";
 import { mainServiceKeyOf, readAttachments, readNetworkMode } from "./networks.ts";
 import type { ComposeReader } from "./reader.ts";
-import type { Secrets } from "./secrets.ts";
 import { readRuntime } from "./runtime.ts";
-import type { AnonymousVolumes } from "./anonymous-volumes.ts";
+import type { ServiceContext } from "./service-context.ts";
 import { parsePortRange } from "./values.ts";
-import type { DeclaredVolumes } from "./volumes.ts";
 
 const SERVICE_KEY_PATTERN = "services.*";
-
-export type ServiceContext = {
-  readonly reader: ComposeReader;
-  readonly keys: KnownKeys<KeyRow>;
-  readonly stack: string;
-  /** Supplies values for `environment` entries that have only a name. */
-  readonly environment: Environment;
-  readonly readFile: ReadFile;
-  /** The absolute project directory. */
-  readonly directory: string;
-  readonly configs: Configs;
-  readonly secrets: Secrets;
-  readonly localMounts: LocalMounts;
-  readonly anonymousVolumes: AnonymousVolumes;
-  /** The number of characters that may still be read from env files. */
-  readonly envCharBudget: { remaining: number };
-  readonly nextRunTime: NextRunTime;
-  readonly volumes: DeclaredVolumes;
-  /** Returns the full name of a network, or undefined if it is not declared. */
-  readonly networkName: (key: string) => string | undefined;
-  /** Returns the keys of all declared networks, for "did you mean" suggestions. */
-  readonly networkKeys: () => Iterable<string>;
-  /** Returns the full name of a service in this file. Other names are returned unchanged. */
-  readonly fullServiceNameOf: (key: string) => string;
-};
 
 export function readService(context: ServiceContext, name: string, map: MapNode): ServiceSpec {
   const { reader, stack } = context;

@@ -4,7 +4,7 @@
 import { DATA_FOLDER, FILE_VARIABLES, functionHas, snapshotCommand } from "../../core/model/function-files.ts";
 import type { ServiceSpec, VolumeSpec } from "../../core/model/service-spec.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
-import type { ServiceContext } from "../spec/service.ts";
+import type { ServiceContext } from "../spec/service-context.ts";
 import type { ComposeNode } from "../tree/node.ts";
 
 export const FUNCTION_DATA_KEYS: KeyTable = {

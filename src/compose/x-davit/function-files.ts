@@ -9,11 +9,10 @@ import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import type { LocalEntry } from "../../core/model/stored-folder.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
 import { formatPathList } from "../spec/local-mounts.ts";
-import type { ServiceContext } from "../spec/service.ts";
-import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
+import type { ServiceContext } from "../spec/service-context.ts";
+import { type ComposeNode, get, type MapNode, nonNull, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { siteWarnings } from "./function-site.ts";
-import type { BundleMessage } from "./function.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
 /** A cache is in memory, and counts towards the task's limit. */
@@ -215,3 +214,6 @@ function routeWarnings(
         `${host}${path} serves none of its assets, because they have no folder ${path}: move them into one, or set strip_path for the route in a Compose file`,
     );
 }
+
+/** An error or warning from the bundler. `at` is its location in a source file. */
+export type BundleMessage = { readonly at?: SourceLocation; readonly message: string };

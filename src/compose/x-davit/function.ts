@@ -12,12 +12,12 @@ import type { FolderMount } from "../../core/model/mounts.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "../../core/model/update-policy.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
-import type { ServiceContext } from "../spec/service.ts";
+import type { ServiceContext } from "../spec/service-context.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { FUNCTION_DATA_KEYS, withData } from "./function-data.ts";
 import { nodeAt } from "./function-defaults.ts";
-import { FUNCTION_FILE_KEYS, type FunctionProject, withFiles } from "./function-files.ts";
+import { FUNCTION_FILE_KEYS, type FunctionProject, withFiles, type BundleMessage } from "./function-files.ts";
 import { type WorkerDefaults, withWorkerSchedule, workerVariables } from "./function-worker.ts";
 import { hasJobKeys, DEFAULT_JOB_RESTART_POLICY, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
 
@@ -39,9 +39,6 @@ export const FUNCTION_KEYS: KeyTable = {
   ...FUNCTION_FILE_KEYS,
   ...FUNCTION_DATA_KEYS,
 };
-
-/** An error or warning from the bundler. `at` is its location in a source file. */
-export type BundleMessage = { readonly at?: SourceLocation; readonly message: string };
 
 export type Bundle = {
   /** Compressed files by name. Empty if there are problems. */

@@ -8,7 +8,7 @@ import { PROGRAM_FOLDER, PROGRAM_IMAGE } from "../../core/model/program.ts";
 import type { ContainerSpec } from "../../core/model/service-spec.ts";
 import { type LocalEntry, MAX_STORED_FOLDER_BYTES } from "../../core/model/stored-folder.ts";
 import type { ComposeReader } from "../spec/reader.ts";
-import type { ServiceContext } from "../spec/service.ts";
+import type { ServiceContext } from "../spec/service-context.ts";
 import type { FileContent, FolderContents } from "../tree/disk.ts";
 import { type MapNode, textNode, withEntry } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";

@@ -4,13 +4,14 @@
 
 import { isOnHoldFor } from "../../core/facts/blocked-volumes.ts";
 import { otherCopiesOf } from "../../core/facts/other-copies.ts";
+import { usedConfigIds } from "../../core/facts/used-configs.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
 import { routedVersionOf } from "../../core/assignments/readiness-ports.ts";
 import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
-import { usedConfigIds, nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
+import { nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 
 type Section = Assignments["sections"][string];

@@ -10,7 +10,7 @@ import type { Change, Node, Task } from "../../core/model/records.ts";
 import type { IngressRoutes, Routes, RoutesSection } from "../../core/model/routes.ts";
 import type { State } from "../../core/model/world.ts";
 import { MAX_SECTION_BYTES } from "../../core/protocol/frames.ts";
-import { describeSize, jsonBytes } from "../../core/protocol/sizes.ts";
+import { describeSize, jsonBytes } from "../../core/model/sizes.ts";
 import {
   MESH_SECTION_KEY,
   buildMeshSection,

@@ -3,7 +3,7 @@
 // SSH connection for bulk data, which runs at the network's full speed. A node also fetches its configs over its slower
 // control stream (24 KiB for each round trip), and uses the copy that arrives first. An edge node gets only the blob.
 
-import { usedConfigIds } from "../../core/assignments/assignments.ts";
+import { usedConfigIds } from "../../core/facts/used-configs.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { digestHex, type ImageBlob } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";

@@ -4,7 +4,7 @@
 // digest.
 
 import { adoptImageDigest, shouldResolveTag } from "../../core/commands/image-digests.ts";
-import { currentVersion } from "../../core/commands/versions.ts";
+import { currentVersion } from "../../core/facts/current-version.ts";
 import { type RunningContainer, runningContainersByService } from "../../core/facts/running-containers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { ServiceVersion } from "../../core/model/records.ts";

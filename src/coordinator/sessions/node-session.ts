@@ -23,7 +23,7 @@ import {
   type ConfigRequest,
   type Welcome,
 } from "../../core/protocol/frames.ts";
-import { jsonBytes } from "../../core/protocol/sizes.ts";
+import { jsonBytes } from "../../core/model/sizes.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";

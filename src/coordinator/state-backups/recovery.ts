@@ -3,9 +3,9 @@
 
 import type { RecoveryView } from "../../contract/system.ts";
 import { encryptStateBackup } from "../../auth/recovery-key.ts";
-import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
 import type { PackedBackup } from "../../core/model/backup.ts";
 import type { Node } from "../../core/model/records.ts";
+import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/protocol/agent-features.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { writeStateBackup } from "../../ssh/state-backup-scripts.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";

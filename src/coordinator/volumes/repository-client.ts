@@ -14,7 +14,8 @@ import type {
   ResticOperation,
   ResticResult,
 } from "../../core/protocol/backup-calls.ts";
-import type { PeerRoute, VolumeRequest } from "../../core/protocol/volume-operations.ts";
+import type { PeerRoute } from "../../core/protocol/peer-route.ts";
+import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { AGENT_DIR, CONFIG_DIR, INSTALLED_DATA_DIR, STATE_DIR, USER_HOME } from "../../ssh/paths.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";

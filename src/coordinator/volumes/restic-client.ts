@@ -20,14 +20,13 @@ import {
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { Snapshot } from "../../core/model/volume-backup.ts";
+import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
 import type {
   ResticInput,
   ResticOperation,
   ResticResult,
   Retention,
   SnapshotRequest,
-  SnapshotResult,
   VerifyResult,
 } from "../../core/protocol/backup-calls.ts";
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";

@@ -6,7 +6,7 @@ import { recoveryPassword } from "../../auth/recovery-key.ts";
 import { volumesUsingSecret } from "../../core/commands/secret-users.ts";
 import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
-import { claimRepository, checkForeignBackups, ownsRepository } from "../../core/commands/volumes/backup-ownership.ts";
+import { claimRepository, checkForeignBackups } from "../../core/commands/volumes/backup-ownership.ts";
 import {
   isLossReported,
   isListingDue,
@@ -19,7 +19,6 @@ import {
   checkKeysAreNotEmpty,
   ensureDefaultPassword,
   isRandomPassword,
-  PASSWORD_SECRET,
 } from "../../core/commands/volumes/backup-secrets.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
 import { hasConfinedWriter } from "../../core/facts/confined-stacks.ts";
@@ -47,8 +46,6 @@ import {
   recordRepositoryCheck,
   repositoryCheckKey,
 } from "../../core/commands/volumes/repository-checks.ts";
-import { backupRecordOf, repositoryOf } from "../../core/commands/volumes/volume-backups.ts";
-import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import {
   isRepositoryMissing,
   isRestorePendingFrom,
@@ -56,14 +53,24 @@ import {
   suggestsDataLoss,
   type PreviousBackup,
   retentionThresholds,
+  backupRecordOf,
+  repositoryOf,
+  ownsRepository,
 } from "../../core/facts/volume-backups.ts";
 import { sftpNodeOf } from "../../core/facts/repository-nodes.ts";
-import { nodesAroundTasks } from "../../core/facts/nodes.ts";
+import { nodesAroundTasks, nodeName } from "../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { SecretValue } from "../../core/model/secret.ts";
-import type { BackupRun, BackupSource, FailedBackups, Snapshot, VolumeBackup } from "../../core/model/volume-backup.ts";
+import {
+  type BackupRun,
+  type BackupSource,
+  type FailedBackups,
+  type Snapshot,
+  type VolumeBackup,
+  PASSWORD_SECRET,
+} from "../../core/model/volume-backup.ts";
 import { applyChanges, copyState, type State } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";

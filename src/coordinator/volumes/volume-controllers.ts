@@ -2,15 +2,15 @@
 // `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes. The `store` client
 // lists a node's volumes and swaps copied data into them. The `replicas` client syncs standby copies of volumes.
 
-import { hasVolumeOperations } from "../../core/facts/volume-transfers.ts";
 import type { Node } from "../../core/model/records.ts";
+import { hasVolumeOperations } from "../../core/protocol/volume-operations.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { NodeSlots } from "./node-slots.ts";
+import type { VolumeReplicaClient } from "./replica-calls.ts";
 import { StagingCleanupController, type StagingCleanupControllerInput } from "./staging-cleanup-controller.ts";
 import { VolumeBackupController, type VolumeBackupControllerInput } from "./volume-backup-controller.ts";
 import { VolumeDeletionController, type VolumeDeletionControllerInput } from "./volume-deletion-controller.ts";
 import { VolumeInventoryController } from "./volume-inventory-controller.ts";
-import type { VolumeReplicaClient } from "./volume-replica-client.ts";
 import { VolumeReplicaController } from "./volume-replica-controller.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 import { VolumeTransferController, type VolumeTransferControllerInput } from "./volume-transfer-controller.ts";

@@ -10,13 +10,13 @@ import {
   deletionBlocker,
   cancelDeletionOfLastCopy,
   isEmptyOrReplaced,
-  isNodeAway,
   keepChangedData,
   keepData,
   keepNewVolume,
   mayBeNewVolume,
   pinOfCurrentData,
 } from "../../core/commands/volumes/volume-deletions.ts";
+import { isNodeAway } from "../../core/facts/nodes.ts";
 import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { changeSinceRequest, type FilesSince } from "../../core/facts/waiting-deletions.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -24,7 +24,7 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { StoredVolume } from "../../core/protocol/volume-store-calls.ts";
-import { type Inventory, withoutRecreatedVolumes } from "../../core/volume-history/inventory.ts";
+import { type Inventory, withoutRecreatedVolumes } from "../../core/volumes/inventory.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, slotsFor } from "./node-slots.ts";

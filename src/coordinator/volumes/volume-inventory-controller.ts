@@ -16,7 +16,7 @@ import {
   type Inventory,
   inventoryCacheKeys,
   withoutRecreatedVolumes,
-} from "../../core/volume-history/inventory.ts";
+} from "../../core/volumes/inventory.ts";
 import { pendingRoleAssignments } from "../../core/volume-history/pending-roles.ts";
 import { reconcileInventories } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -8,42 +8,11 @@ import { stagingName } from "../../core/model/staging-volume.ts";
 import type { PausedContainers } from "../../core/protocol/volume-transfer-calls.ts";
 import { type CopyJob, runPass, verifyCopy } from "./copy-passes.ts";
 import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
+import type { VolumeReplicaClient } from "./replica-calls.ts";
 import type { VolumeClientInput } from "./volume-client.ts";
 
 /** The longest time that a service is paused for a replica sync. */
 const MAX_PAUSE_MS = 10_000;
-
-export type VolumeReplicaClient = {
-  /**
-   * Copies the changes since the last sync into the staging volume. The first sync copies everything. Returns false if
-   * nothing had changed. `isPaused` means that the volume cannot change during the sync. The target node may already
-   * have a volume with this name. With `avoidsHardLinks`, the staging volume shares no files with that volume.
-   */
-  readonly sync: (
-    from: Node,
-    to: Node,
-    volume: Volume,
-    isPaused: boolean,
-    avoidsHardLinks?: boolean,
-  ) => Promise<boolean>;
-  /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */
-  readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
-  /** Resumes the containers. Rejects if the pause of one of them ended before this call. */
-  readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
-  /** Rejects unless the staging volume matches the source at the time of the pause. */
-  readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
-  /**
-   * Replaces the replica with the staging volume, if one exists. `transferId` lets a retry detect that the work is
-   * already done. `mayOverwrite` is true if data that the volume already has on this node may be overwritten.
-   */
-  readonly activate: (
-    to: Node,
-    volume: Volume,
-    options: { readonly transferId: string; readonly mayOverwrite: boolean },
-  ) => Promise<void>;
-  /** Deletes an incomplete staging volume. Never rejects. */
-  readonly discard: (to: Node, id: VolumeId) => Promise<void>;
-};
 
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
   const { operations, supportsVolumeOperations } = input;

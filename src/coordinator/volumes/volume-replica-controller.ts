@@ -28,7 +28,7 @@ import { earlierReplicaTimeMs, lostReplicaVolumes } from "../../core/volume-hist
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
-import type { VolumeReplicaClient } from "./volume-replica-client.ts";
+import type { VolumeReplicaClient } from "./replica-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
 const CHECK_INTERVAL_MS = 2_000;

@@ -5,10 +5,12 @@ import type { DataHistory } from "../../core/model/data-history.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
+import {
+  FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+  FIRST_PROTOCOL_WITH_HOST_COMMANDS,
+} from "../../core/protocol/agent-features.ts";
 import type { ActivateRequest, ActivateResponse, AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
-import type { Inventory } from "../../core/volume-history/inventory.ts";
+import type { Inventory } from "../../core/volumes/inventory.ts";
 import { listVolumes } from "../../ssh/volumes/host-volumes.ts";
 import { createAgentShell } from "../agent-client/agent-shell.ts";
 import type { AgentClient } from "../agent-client/client.ts";

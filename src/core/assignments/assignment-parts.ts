@@ -6,7 +6,7 @@ import type { TaskId } from "../model/ids.ts";
 import type { TaskStatus } from "../model/records.ts";
 import type { Assignments, AssignmentSection } from "../model/assignments.ts";
 import { MAX_SECTION_BYTES, ASSIGNMENTS_PART_BYTES } from "../protocol/frames.ts";
-import { jsonBytes } from "../protocol/sizes.ts";
+import { jsonBytes } from "../model/sizes.ts";
 import { stateRank } from "./merge-status.ts";
 
 export type SizedSection = {

@@ -247,24 +247,6 @@ export function templateValues(
   };
 }
 
-/** Returns the IDs of the configs that these tasks mount, or that initialise their new volumes. */
-export function usedConfigIds(
-  tasks: Iterable<{
-    readonly container: Pick<ContainerSpec, "mounts">;
-    readonly volumes?: readonly Pick<VolumeAssignment, "parts">[];
-  }>,
-): ReadonlySet<string> {
-  const ids = new Set<string>();
-  for (const { container, volumes = [] } of tasks) {
-    for (const mount of container.mounts) {
-      if (mount.kind === "config") ids.add(mount.config);
-      else if (mount.kind === "folder") for (const part of mount.parts) ids.add(part);
-    }
-    for (const { parts = [] } of volumes) for (const part of parts) ids.add(part);
-  }
-  return ids;
-}
-
 /** Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node. */
 function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTemplate): readonly VolumeAssignment[] {
   const names = new Set<string>();

@@ -2,7 +2,7 @@
 // mistake. Pure.
 
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
 import { tiesVolumes } from "../facts/tied-nodes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, Volume } from "../model/records.ts";

@@ -2,7 +2,7 @@
 // full nodes ("room"), or missing measurements ("figures"). Decides when an obstacle has lasted long enough to be
 // reported as a problem. Pure.
 
-import type { ScalingObstacle } from "../model/scale.ts";
+import type { ScalingObstacle } from "../model/records.ts";
 import type { AutoscaleSpec } from "../model/service-spec.ts";
 import type { ScalingDecision } from "./decide.ts";
 import { describeDemand } from "./demand.ts";

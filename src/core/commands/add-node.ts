@@ -13,7 +13,7 @@ import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
 import { awaitVolumesOf, findFormerNode, reassignVolumeData, type ReassignedVolumeData } from "./volumes/node-data.ts";
-import { isMountedByGlobalService } from "./volumes/volume-users.ts";
+import { isMountedByGlobalService } from "../facts/volume-users.ts";
 
 export type NewNode = Pick<
   Node,

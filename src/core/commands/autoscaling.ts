@@ -3,8 +3,7 @@
 
 import { type ScalingStep, SHRINK_WINDOW_MS } from "../autoscale/decide.ts";
 import { describeDemand } from "../autoscale/demand.ts";
-import type { EventDraft, Service } from "../model/records.ts";
-import type { ScalingObstacle } from "../model/scale.ts";
+import type { EventDraft, Service, ScalingObstacle } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { CommandOutcome } from "./command.ts";

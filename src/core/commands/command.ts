@@ -5,11 +5,9 @@ import type { VersionSource } from "../../contract/service-spec.ts";
 import type { NextRunTime } from "../model/job.ts";
 import type { IdSource } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind } from "../model/records.ts";
-import type { Secret } from "../model/secret.ts";
+import type { SecretSettings } from "../model/secret.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-
-export type SecretSettings = Pick<Secret, "name" | "labels">;
 
 /** Services and volumes that a request describes in full, as it has sent them. */
 export type SuppliedSpecs = Pick<StackSpec, "services" | "volumes">;

@@ -2,23 +2,23 @@
 // them. Pure.
 
 import type { ConfigRequest } from "../../contract/configs.ts";
-import { StackScope } from "../confinement/stack-scope.ts";
+import { specOf } from "../facts/current-version.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { MAX_STACK_CONFIG_BYTES, type Mount } from "../model/mounts.ts";
+import { MAX_STACK_CONFIG_BYTES, type Mount, VOLUME_NAME } from "../model/mounts.ts";
 import { type NamedConfig, namedConfigsOf } from "../model/named-config.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet, checkRecordVersion, type IfMatch } from "./change-set.ts";
 import { contentProblem } from "./checks/check-configs.ts";
-import { validateStackName, VOLUME_NAME } from "./checks/check-spec.ts";
+import { validateStackName } from "./checks/check-spec.ts";
 import { throwIfInvalid, validationError } from "./checks/validation-error.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { updateServices } from "./update-services.ts";
-import { specOf } from "./versions.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 
 /**

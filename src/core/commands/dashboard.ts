@@ -2,9 +2,10 @@
 
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
-import { type DashboardSettings, dashboardOf, dashboardRoute } from "../model/dashboard.ts";
+import { dashboardOf, dashboardRoute } from "../model/dashboard.ts";
 import { DavitError } from "../model/errors.ts";
 import { hostNameError } from "../model/ingress.ts";
+import type { DashboardSettings } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { validateCertificateReferences } from "./certificates.ts";
 import { ChangeSet } from "./change-set.ts";

@@ -3,6 +3,8 @@
 
 import type { ServiceRequest } from "../../contract/services.ts";
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
+import { specOf } from "../facts/current-version.ts";
+import { usedConfigIds } from "../facts/used-configs.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Mount } from "../model/mounts.ts";
@@ -10,7 +12,6 @@ import { namedConfigsOf } from "../model/named-config.ts";
 import type { Service, Volume } from "../model/records.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { usedConfigIds } from "../assignments/assignments.ts";
 import { ChangeSet } from "./change-set.ts";
 import { globalVolumeWarnings } from "./checks/check-global-volumes.ts";
 import { checkStartable } from "./checks/check-startable.ts";
@@ -26,7 +27,6 @@ import { deployVolume } from "./stacks/deploy-volumes.ts";
 import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "./stacks/deploy-warnings.ts";
 import { type DeployContext, isOwnedByOtherStack, nameTakenError } from "./stacks/deployment.ts";
 import { resolveSecrets } from "./stacks/stack-secrets.ts";
-import { specOf } from "./versions.ts";
 
 /** The stack name that validation uses for a service without a stack. This name appears in error messages. */
 const PLACEHOLDER_STACK_NAME = "service";

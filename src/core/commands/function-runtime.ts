@@ -2,6 +2,7 @@
 // when it starts, so the restart waits until all nodes have the same runtime. The cluster record is updated in the same
 // commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { isEdgeNode } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -13,7 +14,6 @@ import type { State } from "../model/world.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { serviceEvent, withoutLastChangeFields } from "./services.ts";
-import { currentVersion } from "./versions.ts";
 
 /**
  * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. The main site

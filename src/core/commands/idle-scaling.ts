@@ -4,6 +4,7 @@
 // the reduced number of replicas. A service that is scaled down is said to sleep. With `sleep: light`, the service
 // keeps one task, whose container is frozen (paused) instead of removed. Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
 import { isLost, nodesAroundTasks } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { Node, Service } from "../model/records.ts";
@@ -14,7 +15,6 @@ import type { ActivityFrame } from "../protocol/frames.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { serviceEvent } from "./services.ts";
-import { currentVersion } from "./versions.ts";
 
 /**
  * True if scaling to zero applies to the service and would stop tasks. A service is never scaled down during a rollout.

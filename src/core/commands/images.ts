@@ -1,6 +1,8 @@
 // Defines the commands for images that the cluster stores: add, remove, resolve a name, and garbage-collect unused
 // images. Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
+import { missingImages } from "../facts/missing-items.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
 import { isImageName } from "../model/image-name.ts";
@@ -23,8 +25,7 @@ import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./checks/validation-error.ts";
-import { missingImages, withMissingItemsResolved } from "./restore.ts";
-import { currentVersion } from "./versions.ts";
+import { withMissingItemsResolved } from "./restore.ts";
 
 /**
  * How long an unused image is kept while it is tagged. This leaves time to deploy a pushed image, or to redeploy a

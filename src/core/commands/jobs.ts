@@ -1,6 +1,7 @@
 // Defines the commands for jobs: run now, cancel, suspend and resume. The commands only save the request. The
 // scheduler creates the runs (the executions of a job). Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode } from "../model/service-spec.ts";
@@ -9,7 +10,6 @@ import { type Command, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
-import { currentVersion } from "./versions.ts";
 
 /** Finds a job by name, ID or ID prefix. Throws `not_found`, or `conflict` for a service that is not a job. */
 export function resolveJob(state: State, ref: string): Service {

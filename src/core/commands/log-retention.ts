@@ -3,7 +3,7 @@
 import { clusterOf } from "../facts/nodes.ts";
 import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../model/log-retention.ts";
 import type { State } from "../model/world.ts";
-import { describeSize } from "../protocol/sizes.ts";
+import { describeSize } from "../model/sizes.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
 

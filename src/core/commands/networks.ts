@@ -1,6 +1,7 @@
 // Defines the commands that create and remove one network, outside a deployment. Pure.
 
 import type { NetworkRequest } from "../../contract/networks.ts";
+import { specOf } from "../facts/current-version.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Network } from "../model/records.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -9,7 +10,6 @@ import { validateNetworkNames } from "./checks/check-texts.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import type { Command } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
-import { specOf } from "./versions.ts";
 
 /**
  * Creates a network. If a record with this name exists but is marked as external, stacks have only referred to that

@@ -15,7 +15,7 @@ import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
-import { requiresManager } from "../place/constraint.ts";
+import { requiresManager } from "../facts/constraint.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";

@@ -2,6 +2,7 @@
 // settings are copied from another service. The scheduler places the task on the node that has its volumes. The task
 // gets no traffic, and its container starts only when a user has attached. Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
@@ -16,7 +17,7 @@ import type { Command, CommandOutcome } from "./command.ts";
 import { resolveService } from "./resolve.ts";
 import { serviceEvent } from "./services.ts";
 import { prepareOneOff } from "./stacks/deploy-stack.ts";
-import { currentVersion, versionRecord } from "./versions.ts";
+import { versionRecord } from "./versions.ts";
 import { programOf } from "../model/program-name.ts";
 import { isProgram } from "../model/program.ts";
 import { oneOffName } from "../model/one-off-name.ts";

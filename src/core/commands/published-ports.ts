@@ -3,10 +3,10 @@
 // gets the first free port, and keeps that port as long as the range includes it. If another service or a program on
 // any host uses a port, the error names that owner. Pure.
 
-import { reservedForOthers } from "../confinement/reserved-after-restore.ts";
+import { reservedForOthers } from "../grants/reserved-after-restore.ts";
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import { nodesAroundTasks } from "../facts/nodes.ts";
-import { nodesForTemplates } from "../place/node-constraints.ts";
+import { nodesForTemplates } from "../facts/node-constraints.ts";
 import { DavitError } from "../model/errors.ts";
 import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/published-port.ts";
 import { DEFAULT_MESH_PORT, type Listener, TUNNEL_PORT } from "../model/records.ts";

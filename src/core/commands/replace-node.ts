@@ -2,15 +2,15 @@
 // new one with its settings, so no failure can lose them. Volumes stay bound to the removed node, and their services
 // wait until a user chooses a copy or a backup. Pure.
 
+import { specOf } from "../facts/current-version.ts";
 import { folderPinsOf, writableHostFolders } from "../facts/host-folders.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { isGlobalService } from "../facts/tied-nodes.ts";
-import { specOf } from "./versions.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, Service } from "../model/records.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
-import { meetsConstraint } from "../place/constraint.ts";
+import { meetsConstraint } from "../facts/constraint.ts";
 import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
 import { saveFolderPins } from "../plan/folder-pins.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
@@ -18,7 +18,7 @@ import { confirmDead, removeNode } from "./nodes.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { recordLostStandby } from "./standby-protection.ts";
 import { volumesOnlyOn } from "./volumes/node-data.ts";
-import { mountsVolume } from "./volumes/volume-users.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
 
 /** The caller has made sure that the old node is not connected. */
 export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Command<AddedNode> {

@@ -1,23 +1,15 @@
 // Maintains the list of items that are missing after the coordinator was restored from a backup. A deployment, an image
 // push or a new secret value removes the matching entry, and the user can dismiss the rest. Pure.
 
+import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import { clusterAfter, clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Volume } from "../model/records.ts";
-import type { MissingImage, MissingItem } from "../model/restore.ts";
+import type { MissingItem } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command, CommandOutcome } from "./command.ts";
-import { mountsVolume } from "./volumes/volume-users.ts";
-
-export function itemsMissingAfterRestore(state: State): readonly MissingItem[] {
-  const [cluster] = state.cluster.values();
-  return cluster?.restore?.missing ?? [];
-}
-
-export function missingImages(state: State): readonly MissingImage[] {
-  return itemsMissingAfterRestore(state).filter((item) => item.kind === "image");
-}
+import { mountsVolume } from "../facts/volume-users.ts";
 
 /** Adds to a command's outcome the removal of the entries that the command resolves. */
 export function withMissingItemsResolved<Result>(

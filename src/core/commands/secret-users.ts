@@ -1,9 +1,9 @@
 // Finds the services and volume backups that use a secret, and the stack that owns it. Pure.
 
+import { specOf } from "../facts/current-version.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { type Secret, secretUses } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
-import { specOf } from "./versions.ts";
 
 /** Returns the services whose current version uses the secret. */
 export function servicesUsingSecret(state: State, name: string): readonly Service[] {

@@ -1,6 +1,8 @@
 // Defines the commands for single secrets, outside a deployment. Changing a value creates a new version of the services
 // that use it. Pure.
 
+import { specOf } from "../facts/current-version.ts";
+import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
 import type { MissingItem } from "../model/restore.ts";
@@ -18,11 +20,10 @@ import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
-import { itemsMissingAfterRestore, withMissingItemsResolved } from "./restore.ts";
+import { withMissingItemsResolved } from "./restore.ts";
 import { hasBackupsEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
 import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
 import { updateServices } from "./update-services.ts";
-import { specOf } from "./versions.ts";
 
 /**
  * Creates a secret, which is shared unless it has a `stack`. With `replace`, changes the value of an existing one and

@@ -2,6 +2,7 @@
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
 import { inheritedSkip, withCompletedVersions, withSkipIfCompleted } from "../facts/completed-versions.ts";
+import { currentVersion, specOf } from "../facts/current-version.ts";
 import { removedVolumeOf } from "../facts/removed-volumes.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
@@ -30,15 +31,7 @@ import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
-import {
-  addVersion,
-  currentVersion,
-  rejectedAfterRollback,
-  rollbackTarget,
-  specOf,
-  versionBeforeDeployment,
-  versionsOf,
-} from "./versions.ts";
+import { addVersion, rejectedAfterRollback, rollbackTarget, versionBeforeDeployment, versionsOf } from "./versions.ts";
 import { isProgram } from "../model/program.ts";
 
 /**

@@ -1,12 +1,12 @@
 // Gives the services that use a changed secret or config a new version, outside a deployment. Pure.
 
+import { specOf } from "../facts/current-version.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { ChangeSet } from "./change-set.ts";
 import type { CommandContext } from "./command.ts";
 import { applySpec, restartDependents, serviceEvent } from "./services.ts";
-import { specOf } from "./versions.ts";
 
 type SpecChange = {
   readonly reason: string;

@@ -1,7 +1,7 @@
 // Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
 import { isGoodVersion, isRejected, phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
-import { invariant } from "../model/invariant.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
@@ -16,17 +16,6 @@ export function versionsOf(state: State, serviceId: string): readonly ServiceVer
   const versions: ServiceVersion[] = [];
   for (const version of state.serviceVersion.values()) if (version.serviceId === serviceId) versions.push(version);
   return versions.sort((a, b) => a.version - b.version);
-}
-
-export function currentVersion(state: State, service: Service): ServiceVersion {
-  const version = state.serviceVersion.get(versionKey(service.id, service.version));
-  invariant(version !== undefined, `service ${service.name} has no version ${service.version}`);
-  return version;
-}
-
-/** Returns the specification of the service's current version, with its current mode. */
-export function specOf(state: State, service: Service): ServiceSpec {
-  return { ...currentVersion(state, service).spec, mode: service.mode };
 }
 
 /**

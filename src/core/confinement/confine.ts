@@ -5,8 +5,8 @@
 // that the stack has no grant for. Pure.
 
 import type { Command, CommandContext } from "../commands/command.ts";
-import { currentVersion } from "../commands/versions.ts";
-import { mountedTogether } from "../commands/volumes/volume-users.ts";
+import { mountedTogether } from "../facts/volume-users.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
@@ -30,10 +30,10 @@ import {
   versionViolations,
   type Violation,
   volumeViolations,
-} from "./missing-grants.ts";
+} from "../grants/missing-grants.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
 import { affectsVolumeData, checkNodesHaveReported, checkVolumeOwnersAreKnown } from "./restored-volumes.ts";
-import { StackScope } from "./stack-scope.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 
 /** A confined token's name, and the name or pattern of its stacks. */
 export type Confinement = { readonly token: string; readonly pattern: string };

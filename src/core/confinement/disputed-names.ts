@@ -5,8 +5,8 @@
 
 import { throwIfInvalid, type ValidationError } from "../commands/checks/validation-error.ts";
 import type { Command } from "../commands/command.ts";
-import { itemsMissingAfterRestore } from "../commands/restore.ts";
 import { mayBeTokenVersion } from "../facts/confined-stacks.ts";
+import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { hasTerminated } from "../facts/tasks.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -15,9 +15,9 @@ import type { Change, ServiceVersion } from "../model/records.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
-import { versionsInUse } from "./missing-grants.ts";
+import { versionsInUse } from "../grants/missing-grants.ts";
 import { confinedStacks, nameClashError } from "./shared-names.ts";
-import { StackScope } from "./stack-scope.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 
 type DataObject = { readonly kind: "volume" | "secret"; readonly name: string };
 /** `userStack` is set if a service of that stack starts to use the object. */

@@ -2,16 +2,16 @@
 // token's refusal, which cannot say whose object it names. Pure.
 
 import { describeCoveringGrant, type GrantChange } from "../commands/grants.ts";
-import { currentVersion } from "../commands/versions.ts";
-import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
 import { coversHost } from "../model/ingress.ts";
 import type { Volume } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
+import { PASSWORD_SECRET } from "../model/volume-backup.ts";
 import type { State } from "../model/world.ts";
-import { grantedNameOf } from "./container-rules.ts";
+import { grantedNameOf } from "../grants/container-rules.ts";
 
 /** `state` is the state after the change. `pattern` is a stack's name or a pattern. */
 export function grantWarnings(

@@ -7,7 +7,7 @@ import { DavitError } from "../model/errors.ts";
 import { isGranted } from "../model/grants.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
-import { fitsOneStack, visibleGrants } from "./stack-scope.ts";
+import { fitsOneStack, visibleGrants } from "../grants/stack-scope.ts";
 
 /** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;

@@ -5,7 +5,7 @@ import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { fitsOneStack } from "./stack-scope.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 
 /** Whether the change leads to data being read, replaced or deleted, or removes the record that says what data is meant. */
 export function affectsVolumeData(change: Change): boolean {

@@ -8,8 +8,8 @@ import { grantOf, renderGrants } from "../model/grants.ts";
 import type { ServiceVersion } from "../model/records.ts";
 import { secretUses } from "../model/secret.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
-import { grantsFor, versionViolations } from "./missing-grants.ts";
-import { StackScope } from "./stack-scope.ts";
+import { grantsFor, versionViolations } from "../grants/missing-grants.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 
 /**
  * Makes a command throw `conflict` if it gives a token's service a new value of a secret that is not granted. It must

@@ -5,16 +5,16 @@
 
 import { throwIfInvalid, type ValidationError } from "../commands/checks/validation-error.ts";
 import type { Command } from "../commands/command.ts";
-import { currentVersion } from "../commands/versions.ts";
 import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { grantOf, isGranted, renderGrants } from "../model/grants.ts";
 import type { Change, ServiceVersion, Volume } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
-import { versionsInUse } from "./missing-grants.ts";
-import { serviceRule, volumeRule } from "./spec-rules.ts";
-import { grantsOf, type NamedKind, StackScope } from "./stack-scope.ts";
+import { versionsInUse } from "../grants/missing-grants.ts";
+import { serviceRule, volumeRule } from "../grants/spec-rules.ts";
+import { grantsOf, type NamedKind, StackScope } from "../grants/stack-scope.ts";
 
 type NamedObject = { readonly kind: NamedKind; readonly name: string };
 /** A use of an object that is not the stack's own. `object` is written like a grant, such as `secret=shop_key`. */

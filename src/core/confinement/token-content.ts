@@ -5,9 +5,9 @@
 
 import { throwIfInvalid, validationError, type ValidationError } from "../commands/checks/validation-error.ts";
 import type { Command, SuppliedSpecs } from "../commands/command.ts";
-import { currentVersion } from "../commands/versions.ts";
 import { backupHooksOf } from "../commands/volumes/backup-hooks.ts";
 import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import { declaredVolumeName, templateMounts } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -16,8 +16,8 @@ import { isClusterImage, shortReference } from "../model/image.ts";
 import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
-import { grantsFor, versionViolations, type Violation, volumeViolations } from "./missing-grants.ts";
-import { StackScope } from "./stack-scope.ts";
+import { grantsFor, versionViolations, type Violation, volumeViolations } from "../grants/missing-grants.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 
 /** Something that a confined token has written, and that runs in a service's containers. */
 type TokenContent = {

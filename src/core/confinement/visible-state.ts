@@ -2,8 +2,8 @@
 // their addresses. A confined token is restricted to the stacks that match its pattern, and to what an admin has
 // granted to those stacks. Views that are built from this reduced state cannot show anything else. Pure.
 
-import { currentVersion } from "../commands/versions.ts";
 import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import type { Certificate } from "../model/certificate.ts";
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
@@ -13,7 +13,7 @@ import type { VolumeBackup } from "../model/volume-backup.ts";
 import { emptyState, type MutableState, RECORD_KINDS, type State } from "../model/world.ts";
 import { type TextFilter, textFilter } from "./hidden-texts.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-import { grantsOf, visibleGrants } from "./stack-scope.ts";
+import { grantsOf, visibleGrants } from "../grants/stack-scope.ts";
 
 export function visibleState(state: State, pattern: string): State {
   const visible = emptyState();

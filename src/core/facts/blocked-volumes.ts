@@ -6,7 +6,7 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Task, Volume } from "../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
-import { addAgainCommand } from "../restore/add-again.ts";
+import { addAgainCommand } from "./add-again.ts";
 import { isStoredAsLost } from "./nodes.ts";
 import { isMountedByTyingService, nodesUsingVolume } from "./tied-nodes.ts";
 import { volumeReplicaOf } from "./volume-replicas.ts";

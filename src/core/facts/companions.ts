@@ -4,7 +4,6 @@
 import type { Service } from "../model/records.ts";
 import { isJobMode, isNodeLocalVolume, type ServiceSpec } from "../model/service-spec.ts";
 import type { State, World } from "../model/world.ts";
-import { volumeNames } from "../place/placement-request.ts";
 import {
   currentSpecOf,
   type HostFolder,
@@ -16,6 +15,7 @@ import {
   slotsOf,
 } from "./host-folders.ts";
 import { usesHostGateway } from "./host-gateway.ts";
+import { volumeNames } from "./per-replica-volumes.ts";
 import { isOnLostNode } from "./tasks.ts";
 import { isGlobalService } from "./tied-nodes.ts";
 

@@ -7,8 +7,7 @@ import type { Task } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import type { ImageVolumePin } from "../model/volume-pin.ts";
 import { type State, versionKey } from "../model/world.ts";
-import type { PlacementRequest } from "../place/placement-request.ts";
-import { needsStopFirst } from "../plan/stop-first.ts";
+import { needsStopFirst } from "./stop-first.ts";
 
 export function imageVolumePinsOf({ cluster }: State): readonly ImageVolumePin[] {
   return cluster.values().next().value?.imageVolumePins ?? [];
@@ -42,21 +41,16 @@ export function tyingImagePaths(spec: ServiceSpec, paths: readonly string[]): re
   );
 }
 
+type TaskPosition = Pick<Task, "serviceId" | "boundNodeId"> & { readonly slot?: number };
+
 /** Returns the pin whose volumes a new task gets if it is placed on the pin's node. */
-export function pinToInherit(
-  state: State,
-  { serviceId, slot, boundNodeId }: PlacementRequest,
-): ImageVolumePin | undefined {
+export function pinToInherit(state: State, { serviceId, slot, boundNodeId }: TaskPosition): ImageVolumePin | undefined {
   const pin = findImageVolumePin(state, serviceId, slot, boundNodeId);
   const spec = pin && state.serviceVersion.get(versionKey(serviceId, state.service.get(serviceId)?.version ?? 0))?.spec;
   return spec !== undefined && passesOnImageVolumes(spec) ? pin : undefined;
 }
 
-export function inheritedVolumesField(
-  state: State,
-  request: PlacementRequest,
-  nodeId: NodeId,
-): Pick<Task, "imageVolumes"> {
+export function inheritedVolumesField(state: State, request: TaskPosition, nodeId: NodeId): Pick<Task, "imageVolumes"> {
   const pin = pinToInherit(state, request);
   const node = pin && state.node.get(nodeId);
   // A host that has joined again has a new ID.

@@ -119,3 +119,15 @@ export function clusterAfter(state: State, changes: readonly Change[]): Cluster 
   const records = changes.flatMap((change) => (change.op === "put" && change.kind === "cluster" ? change.record : []));
   return records.at(-1) ?? clusterOf(state);
 }
+
+export function isNodeAway(state: State, id: NodeId): boolean {
+  return !state.node.has(id) || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
+}
+
+/** A removed node is called "former n1" once another node has its name, so that their data cannot be confused. */
+export function nodeName(state: State, id: NodeId): string {
+  const node = state.node.get(id);
+  if (node !== undefined) return node.name;
+  const name = state.removedNode.get(id)?.name ?? id;
+  return [...state.node.values()].some((other) => other.name === name) ? `former ${name}` : name;
+}

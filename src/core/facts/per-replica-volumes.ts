@@ -72,3 +72,15 @@ export function missingPerReplicaVolumes(
 export function perReplicaVolumeFor({ perReplica: _perReplica, ...spec }: VolumeSpec, slot: number): NewVolume {
   return { ...spec, name: `${spec.name}.${slot}`, replica: { templateName: spec.name, slot } };
 }
+
+/**
+ * Returns the distinct full names of the volumes that a task in this slot mounts. Without a slot, per-replica volumes
+ * are left out.
+ */
+export function volumeNames(template: TaskTemplate, slot?: number): readonly string[] {
+  const names = template.container.mounts.flatMap((mount) => {
+    if (mount.kind !== "volume" || (mount.perReplica === true && slot === undefined)) return [];
+    return [mountedVolumeName(mount, slot ?? 0)];
+  });
+  return names.length < 2 ? names : [...new Set(names)];
+}

@@ -2,6 +2,7 @@
 // would get an empty volume, or whichever Docker volume has that name on their node, without a record of it. Pure.
 
 import type { ServiceVersion } from "../model/records.ts";
+import type { VolumeSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { RemovedVolumeWithData } from "../model/volume-pin.ts";
 
@@ -16,4 +17,13 @@ export function removedVolumeOf({ volume }: State, version: ServiceVersion | und
 export function keptDataOf(state: State, name: string): RemovedVolumeWithData | undefined {
   const [cluster] = state.cluster.values();
   return cluster?.removedVolumesWithData?.find((kept) => kept.name === name);
+}
+
+export function volumeExists(state: State, name: string): boolean {
+  return [...state.volume.values()].some((volume) => volume.name === name);
+}
+
+/** Whether the volume has a non-local driver or driver options, for example to mount a host folder or a file server. */
+export function hasDriverSettings({ driver, driverOpts }: Pick<VolumeSpec, "driver" | "driverOpts">): boolean {
+  return driver !== "local" || Object.keys(driverOpts).length > 0;
 }

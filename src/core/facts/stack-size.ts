@@ -3,7 +3,6 @@
 // the network rules also depend on the containers of `davit run`. Pure.
 
 import { namedConfigsOf } from "../model/named-config.ts";
-import { usedConfigIds } from "../assignments/assignments.ts";
 import { blobsOf, totalBytes } from "../model/image.ts";
 import type { LimitName } from "../model/limits.ts";
 import type { IngressSpec } from "../model/ingress.ts";
@@ -12,10 +11,11 @@ import { secretValueIdsOf } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { jsonBytes } from "../protocol/sizes.ts";
+import { jsonBytes } from "../model/sizes.ts";
 import { countNetworkRules, type RuleSource } from "./network-rules.ts";
 import { mainServiceOf } from "./sidecars.ts";
 import { withoutOneOffSuffix } from "../model/one-off-name.ts";
+import { usedConfigIds } from "./used-configs.ts";
 
 /** The kinds of records that count. */
 export const MEASURED_KINDS = [

@@ -3,6 +3,7 @@
 
 import type { VolumeBackupView } from "../../contract/backups.ts";
 import { minUnchangedFilesOf } from "../model/data-history.ts";
+import type { VolumeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type {
@@ -13,8 +14,8 @@ import type {
   SnapshotSize,
   TimeSpan,
   VolumeBackup,
+  SnapshotResult,
 } from "../model/volume-backup.ts";
-import type { SnapshotResult } from "../protocol/backup-calls.ts";
 import { legacyBackupFailureCause } from "./legacy-texts.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
@@ -249,3 +250,32 @@ export function isWrongPassword(message: string): boolean {
 
 export const WRONG_PASSWORD_ADVICE =
   "Keep the repository: its backups need the password that it was made with, or the recovery key of the cluster that made them. Put that into a secret and name it in x-davit.backup.password or with --password-secret, or choose another repository. See davit help volume-backups";
+
+/** Returns the backup record of a volume, or an empty one if none is stored. */
+export function backupRecordOf(state: State, id: VolumeId): VolumeBackup {
+  return state.volumeBackup.get(id) ?? { id };
+}
+
+/** Returns the volume's backup repository as the user wrote it. */
+export function repositoryOf(
+  { backup }: Pick<Volume, "backup">,
+  record: Pick<VolumeBackup, "repository"> | undefined,
+): string | undefined {
+  return backup?.repository ?? record?.repository;
+}
+
+/**
+ * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
+ * the repository of its last backup. `usedSettings` holds the settings of that backup.
+ */
+export function ownedRepositoriesOf({ ownedRepositories, usedSettings }: VolumeBackup): readonly string[] {
+  return ownedRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
+}
+
+export function ownsRepository(record: VolumeBackup, repository: string): boolean {
+  return ownedRepositoriesOf(record).some((own) => isSameRepository(own, repository));
+}
+
+function isSameRepository(a: string, b: string): boolean {
+  return a.replace(/\/+$/, "") === b.replace(/\/+$/, "");
+}

@@ -7,7 +7,6 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node, Task, Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
 import { hasReleasedResources } from "./tasks.ts";
 
 /** A volume that no task may currently mount on these nodes. */
@@ -63,18 +62,6 @@ export function jobsDelayingTransfer(state: State, transfer: VolumeTransfer): re
 
 /** The reason shown when a node has no disk space for a moved volume or a volume replica. */
 export const NO_SPACE_REASON = "its disk has no space for the data";
-
-/** Whether the node's agent is new enough to move, import and export volumes. */
-export function hasVolumeOperations({ nodeStatus }: State, id: NodeId): boolean {
-  return (nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS;
-}
-
-/** Returns why a transfer waits for an upgrade, or undefined if the agents of its nodes are new enough. */
-export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): string | undefined {
-  const nodeId = [to, from].find((id) => id !== undefined && !hasVolumeOperations(state, id));
-  const name = state.node.get(nodeId ?? "")?.name;
-  return name === undefined ? undefined : `the agent of ${name} is too old to copy data: run davit upgrade`;
-}
 
 /** Returns the reason why davit cannot copy a volume's data, or undefined if it can. */
 export function uncopyableReason(volume: VolumeSpec): string | undefined {

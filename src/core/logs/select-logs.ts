@@ -5,7 +5,7 @@
 import { isDesiredOrNotTerminated } from "../facts/tasks.ts";
 import type { Node, Service, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { nodesForTemplates } from "../place/node-constraints.ts";
+import { nodesForTemplates } from "../facts/node-constraints.ts";
 import type { AttemptLog } from "../protocol/log-calls.ts";
 
 /** A log must match every field that is set. */

@@ -2,6 +2,7 @@
 // hash each, so that only changed sections are sent. The agent stores it on disk before acting on it. Pure.
 
 import type { Lineage } from "./data-history.ts";
+import type { DocumentVersion } from "./document-version.ts";
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { LogRetention } from "./log-retention.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
@@ -164,17 +165,6 @@ export type AssignmentSection = TaskAssignment | NodeAssignment | LoginsAssignme
 export type Assignments = {
   readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: AssignmentSection }>>;
 };
-
-/**
- * The version of a node's assignments or routes. `epoch` numbers the starts of the coordinator, and `generation` grows
- * with each change.
- */
-export type DocumentVersion = { readonly epoch: number; readonly generation: number };
-
-/** Compares two versions by epoch, then by generation. */
-export function compareDocumentVersions(a: DocumentVersion, b: DocumentVersion): number {
-  return a.epoch !== b.epoch ? a.epoch - b.epoch : a.generation - b.generation;
-}
 
 /**
  * The changes from the agent's stored version (`base`) to a new version. Without `base`, it is a full snapshot that

@@ -1,13 +1,9 @@
 // Defines the settings of the dashboard that the coordinator serves through the ingress, and the logins to it. Pure.
 
-import { asId, type ServiceId, type WallMs } from "./ids.ts";
+import { asId, type ServiceId } from "./ids.ts";
 import type { IngressSpec } from "./ingress.ts";
+import type { DashboardSettings } from "./records.ts";
 import type { State } from "./world.ts";
-
-export type DashboardSettings = { readonly host: string; readonly tls: Exclude<IngressSpec["tls"], "off"> };
-
-/** A login link. Only the SHA-256 `digest` of its secret is stored, so nobody can log in with a database copy. */
-export type Invitation = { readonly digest: string; readonly expiresAtMs: WallMs };
 
 export const MAX_INVITATION_LIFETIME_S = 30 * 86_400;
 

@@ -31,3 +31,5 @@ export type ImageVolumes = Readonly<Record<string, string>>;
  * one task would keep Docker busy, and use up the disk's inodes.
  */
 export const MAX_IMAGE_VOLUMES = 64;
+
+export const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;

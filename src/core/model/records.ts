@@ -6,6 +6,7 @@
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { StackProject, VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
+import type { IngressSpec } from "./ingress.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
@@ -20,7 +21,6 @@ import type { NotificationChannel } from "./notification-channel.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { RegistryLogin } from "./registry-login.ts";
 import type { RestoreRecord } from "./restore.ts";
-import type { ScalingObstacle } from "./scale.ts";
 import type { Secret, SecretValue } from "./secret.ts";
 import type { Rollout, RolloutState, RolloutRequest } from "./rollout.ts";
 import type {
@@ -35,7 +35,6 @@ import type {
 import type { VolumeBackup } from "./volume-backup.ts";
 import type { VolumeReplica } from "./volume-replica.ts";
 import type { StagingLeftover } from "./staging-volume.ts";
-import type { DashboardSettings, Invitation } from "./dashboard.ts";
 import type { FolderPin, ImageVolumePin, RemovedVolumeWithData, UnreportedHost, VolumePin } from "./volume-pin.ts";
 import type { UnfinishedMove, VolumeTransfer } from "./volume-transfer.ts";
 import type { LogRetention } from "./log-retention.ts";
@@ -770,3 +769,14 @@ export type AuditDraft = {
   readonly firstAtMs?: WallMs;
 };
 export type AuditEntry = AuditDraft & { readonly revision: number; readonly seq: number; readonly atMs: WallMs };
+
+/**
+ * The reason why an autoscaled service does not have the number of tasks that its load needs. The `cause` is the
+ * configured maximum, full nodes ("room"), or missing measurements ("figures").
+ */
+export type ScalingObstacle = { readonly cause: "maximum" | "room" | "figures"; readonly reason: string };
+
+export type DashboardSettings = { readonly host: string; readonly tls: Exclude<IngressSpec["tls"], "off"> };
+
+/** A login link. Only the SHA-256 `digest` of its secret is stored, so nobody can log in with a database copy. */
+export type Invitation = { readonly digest: string; readonly expiresAtMs: WallMs };

@@ -33,12 +33,6 @@ export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>(
   return rest;
 }
 
-/**
- * The reason why an autoscaled service does not have the number of tasks that its load needs. The `cause` is the
- * configured maximum, full nodes ("room"), or missing measurements ("figures").
- */
-export type ScalingObstacle = { readonly cause: "maximum" | "room" | "figures"; readonly reason: string };
-
 /** Limits a number of replicas to the range that an autoscaled service may have while it is not scaled to zero. */
 export function clampToBounds({ min, max }: AutoscaleSpec, replicas: number): number {
   return Math.min(max, Math.max(1, min, replicas));

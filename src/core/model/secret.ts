@@ -74,3 +74,5 @@ export function secretValueIdsOf(
     for (const { value } of secretUses(container)) if (value !== undefined) ids.add(value);
   return ids;
 }
+
+export type SecretSettings = Pick<Secret, "name" | "labels">;

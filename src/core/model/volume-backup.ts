@@ -234,3 +234,28 @@ export type VolumeBackup = {
   /** The next scheduled backup and verification. */
   readonly nextRuns?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };
+
+/** The name of the secret that holds the generated repository password. */
+export const PASSWORD_SECRET = "volume_backup_password";
+
+export type SnapshotResult = {
+  readonly snapshot: string;
+  readonly bytes: number;
+  /** The number of bytes that were not yet in the repository. */
+  readonly addedBytes: number;
+  /** The number of regular files, and how many of them are unchanged. Agents of davit 0.2.0 do not count them. */
+  readonly files?: number;
+  readonly unchangedFiles?: number;
+  /**
+   * The most recent earlier snapshots, as the node recorded them with the data. Absent if the node cannot record them.
+   */
+  readonly earlierSnapshots?: readonly string[];
+  /** Names the files that are missing from the snapshot, if there are any. */
+  readonly readFailure?: string;
+  /** Set if a command in the `before` text failed, but the text went on and ended with success. */
+  readonly beforeFailure?: string;
+  /** Parts of the settings that had no effect. */
+  readonly warnings: readonly string[];
+  /** Remarks for the result, such as the error output of a command that succeeded. */
+  readonly notes: readonly string[];
+};

@@ -3,7 +3,7 @@
 // A plan asks about few services, so the tasks of a service are counted by node only on demand.
 
 import { companionGroups, type Member, membersOf } from "../facts/companions.ts";
-import { grantsOf } from "../confinement/stack-scope.ts";
+import { grantsOf } from "../grants/stack-scope.ts";
 import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";

@@ -4,7 +4,8 @@
 // (ranking.ts). Pure.
 
 import { nodeOfPin, unpinnedLine } from "../facts/host-folders.ts";
-import { grantsOf } from "../confinement/stack-scope.ts";
+import { volumeNames } from "../facts/per-replica-volumes.ts";
+import { grantsOf } from "../grants/stack-scope.ts";
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { engineDownCondition } from "../facts/nodes.ts";
 import { leaseMsOf } from "../facts/sites.ts";
@@ -28,10 +29,10 @@ import {
   type NodeLabel,
   requiredLabel,
   supportsAnyPlatform,
-} from "./constraint.ts";
+} from "../facts/constraint.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
-import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "./node-constraints.ts";
-import { type PlacementRequest, volumeNames } from "./placement-request.ts";
+import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../facts/node-constraints.ts";
+import type { PlacementRequest } from "./placement-request.ts";
 import { hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */

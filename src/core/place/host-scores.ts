@@ -12,12 +12,11 @@ import {
   volumeNodesOf,
   writableHostFolders,
 } from "../facts/host-folders.ts";
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { findUnmetConstraint } from "./node-constraints.ts";
-import type { NodeUsage } from "./node-usage.ts";
-import { volumeNames } from "./placement-request.ts";
-import type { Score } from "./ranking.ts";
+import { findUnmetConstraint } from "../facts/node-constraints.ts";
+import type { NodeUsage, Score } from "./node-usage.ts";
 import { hasTasksOf, type SchedulingContext } from "./scheduling-context.ts";
 
 /** On a node that has not mounted a network file system, Docker would give the task an empty local folder. */

@@ -10,6 +10,16 @@ import type { State } from "../model/world.ts";
 import type { NodeAddresses } from "./node-addresses.ts";
 
 /**
+ * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly. Such a
+ * score never makes a task leave its node.
+ */
+export type Score = {
+  readonly name: string;
+  readonly scoreOf: (usage: NodeUsage) => number;
+  readonly isVolatile?: true;
+};
+
+/**
  * Identifies the tasks of one service that have the same template and the same number of forced restarts. A rollout
  * replaces every task whose TemplateKey differs from the service's current one.
  */

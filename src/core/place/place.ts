@@ -4,6 +4,7 @@
 
 import { type FolderTie, folderTiesOf, nodeOfPin } from "../facts/host-folders.ts";
 import { engineDownCondition } from "../facts/nodes.ts";
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
@@ -13,11 +14,11 @@ import type { GenericResourceIds, HostPort, Node } from "../model/records.ts";
 import type { FolderPin } from "../model/volume-pin.ts";
 import type { World } from "../model/world.ts";
 import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
-import type { NodeLabel } from "./constraint.ts";
+import type { NodeLabel } from "../facts/constraint.ts";
 import { isEligibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
 import { hostPortsFor, pickGenericIds, type NodeUsage } from "./node-usage.ts";
-import { type PlacementRequest, volumeNames } from "./placement-request.ts";
+import type { PlacementRequest } from "./placement-request.ts";
 import { findPreemption, type Preemption } from "./preempt.ts";
 import { constrainedServices, nodeComparator, scoresOf, sortedByScores } from "./ranking.ts";
 import type { ImageVolumes } from "../model/mounts.ts";

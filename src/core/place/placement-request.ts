@@ -1,7 +1,6 @@
 // Defines a placement request, the plain data from which a node is chosen for a task: the task's template, its slot
 // (replica number), and the nodes to use or avoid. Pure.
 
-import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { ServiceMode, TaskTemplate } from "../model/service-spec.ts";
@@ -47,16 +46,4 @@ export function placementRequest(
     ...(task.slot === undefined || task.slot === 0 ? {} : { slot: task.slot }),
     ...(task.boundNodeId === undefined ? {} : { boundNodeId: task.boundNodeId }),
   };
-}
-
-/**
- * Returns the distinct full names of the volumes that a task in this slot mounts. Without a slot, per-replica volumes
- * are left out.
- */
-export function volumeNames(template: TaskTemplate, slot?: number): readonly string[] {
-  const names = template.container.mounts.flatMap((mount) => {
-    if (mount.kind !== "volume" || (mount.perReplica === true && slot === undefined)) return [];
-    return [mountedVolumeName(mount, slot ?? 0)];
-  });
-  return names.length < 2 ? names : [...new Set(names)];
 }

@@ -2,13 +2,14 @@
 // global service. Such a service has no pending task that would report a placement failure. The check reserves nothing.
 // Pure.
 
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { isEligibleIfEmpty } from "./filters.ts";
 import { place } from "./place.ts";
-import { placementRequest, volumeNames } from "./placement-request.ts";
+import { placementRequest } from "./placement-request.ts";
 import { schedulingContext } from "./scheduling-context.ts";
 
 /**

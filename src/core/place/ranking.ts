@@ -7,23 +7,14 @@ import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { type SchedulingContext, schedulingContext, hasTasksOf, countUnmetPreferences } from "./scheduling-context.ts";
-import { attributeOf } from "./constraint.ts";
+import { attributeOf } from "../facts/constraint.ts";
 import { isEligibleIfEmpty } from "./filters.ts";
 import { companionScores, networkFolderScores, peerScores } from "./host-scores.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
-import { type NodeUsage, reservedFraction } from "./node-usage.ts";
+import { type NodeUsage, reservedFraction, type Score } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
 import { keptDataOf } from "../facts/removed-volumes.ts";
 
-/**
- * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly. Such a
- * score never makes a task leave its node.
- */
-export type Score = {
-  readonly name: string;
-  readonly scoreOf: (usage: NodeUsage) => number;
-  readonly isVolatile?: true;
-};
 type Strategy = (context: SchedulingContext) => readonly Score[];
 
 /**

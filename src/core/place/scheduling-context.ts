@@ -3,6 +3,7 @@
 
 import { type FolderTie, folderTiesOf } from "../facts/host-folders.ts";
 import { engineDownCondition, isLost } from "../facts/nodes.ts";
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { isOnShuttingDownNode, isOnLostNode } from "../facts/tasks.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
@@ -14,7 +15,7 @@ import type { PlacementSpec } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import type { NodeUsage, PinnedVolume } from "./node-usage.ts";
-import { type PlacementRequest, volumeNames } from "./placement-request.ts";
+import type { PlacementRequest } from "./placement-request.ts";
 
 /** One placement request and the data needed to evaluate it. */
 export type SchedulingContext = {

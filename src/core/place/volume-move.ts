@@ -1,6 +1,7 @@
 // Checks a target node before volumes are moved to it: every service that mounts the volumes must be able to run there.
 // This avoids stopping a service for a move to a node that cannot run it. Pure.
 
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volume-replicas.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
@@ -8,7 +9,7 @@ import type { Node } from "../model/records.ts";
 import { copyState, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
-import { placementRequest, volumeNames } from "./placement-request.ts";
+import { placementRequest } from "./placement-request.ts";
 
 /**
  * Returns the best target node for volumes that leave the node `from`, or the reason why there is none. Nodes are

@@ -3,7 +3,7 @@
 // those inputs may have changed. Each plan has its own view.
 
 import { folderPinsOf } from "../facts/host-folders.ts";
-import { grantsToReturnTo } from "../confinement/missing-grants.ts";
+import { grantsToReturnTo } from "../grants/missing-grants.ts";
 import { servicesAwaiting } from "../facts/completion.ts";
 import { unmetDependency, findServiceByName, MAX_ROLLBACK_WAIT_MS } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
@@ -14,7 +14,7 @@ import {
   isOfflineEdgeNode,
   nodesWithOutdatedRoutes,
 } from "../facts/nodes.ts";
-import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
+import { missingPerReplicaVolumes, volumeNames } from "../facts/per-replica-volumes.ts";
 import { removedVolumeOf } from "../facts/removed-volumes.ts";
 import { hasEverStarted, lastGoodVersion } from "../facts/rollouts.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
@@ -40,7 +40,7 @@ import type { Rollout } from "../model/rollout.ts";
 import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask, schedulingContext } from "../place/scheduling-context.ts";
 import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
-import { nodesForTemplates } from "../place/node-constraints.ts";
+import { nodesForTemplates } from "../facts/node-constraints.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/agent-features.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
 import {
@@ -51,7 +51,7 @@ import {
   type Allocation,
   type Placement,
 } from "../place/place.ts";
-import { type PlacementRequest, placementRequest, volumeNames } from "../place/placement-request.ts";
+import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
 import { exceededTaskLimit } from "./jobs/task-limit.ts";
 import { blocksPlacement } from "./old-writers.ts";

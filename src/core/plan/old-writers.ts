@@ -2,12 +2,13 @@
 // old tasks outside the new task's slot (its position in its service). The new task waits in two cases: the old task
 // uses a stale copy of the new task's volume, or the service was removed and deployed again. Pure.
 
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { isGlobalService } from "../facts/tied-nodes.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
 import type { Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { ClusterUsage } from "../place/cluster-usage.ts";
-import { type PlacementRequest, volumeNames } from "../place/placement-request.ts";
+import type { PlacementRequest } from "../place/placement-request.ts";
 
 /** Whether the requested task must not be placed while `old` may run. */
 export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, request: PlacementRequest): boolean {

@@ -1,13 +1,14 @@
 // Collects the steps of one plan, with helpers to create a task, place a waiting task and stop a task gracefully. Each
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { pinAfterPlacement } from "../facts/tied-nodes.ts";
 import { hasTerminated, awaitsStartOrder } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
 import type { Service, ServiceVersion, StartCause, StopCause, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
 import type { Allocation, Placement } from "../place/place.ts";
-import { placementRequest, volumeNames } from "../place/placement-request.ts";
+import { placementRequest } from "../place/placement-request.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { requiredPortsField } from "./rollout/required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";

@@ -12,7 +12,7 @@ import type { ClusterView } from "./cluster-view.ts";
 import { reasonToMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts";
-import { needsStopFirst } from "./stop-first.ts";
+import { needsStopFirst } from "../facts/stop-first.ts";
 
 /** Whether the task's container has been created and waits to be started. */
 export function isReadyToStart({ record, status }: EvaluatedTask): boolean {

@@ -3,6 +3,7 @@
 // only after every node, including disconnected ones, has removed the address from its routes. Otherwise a node that
 // returns with old routes would send connections to the wrong service. Pure.
 
+import { usedConfigIds } from "../facts/used-configs.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
 import { oldestAppliedGeneration } from "../facts/nodes.ts";
 import { hasReleasedResources } from "../facts/tasks.ts";
@@ -10,7 +11,6 @@ import type { ServiceId } from "../model/ids.ts";
 import { TASK_HISTORY_LIMIT, type Task } from "../model/records.ts";
 import { secretValueIdsOf } from "../model/secret.ts";
 import type { State, World } from "../model/world.ts";
-import { usedConfigIds } from "../assignments/assignments.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
 

@@ -2,6 +2,7 @@
 // lost nodes, and moves tasks that must leave their node. Rollouts are planned separately, after this work is done.
 // Pure.
 
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { backoffMs } from "../facts/restarts.ts";
 import {
   runsBothVersions,
@@ -15,7 +16,6 @@ import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Rollout } from "../model/rollout.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
-import { volumeNames } from "../place/placement-request.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
 import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
@@ -24,7 +24,7 @@ import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, req
 import type { NewTask, PlanBuilder } from "./plan-builder.ts";
 import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts";
-import { needsStopFirst } from "./stop-first.ts";
+import { needsStopFirst } from "../facts/stop-first.ts";
 import type { Wait } from "./wait.ts";
 
 /** The minimum delay before a failed task is replaced. */

@@ -1,11 +1,12 @@
 // Finds the node whose failure causes a problem of a service, job or volume. The many problems that follow from
 // one lost node can then be shown as one incident. Pure.
 
+import { currentVersion } from "../facts/current-version.ts";
 import { folderTiesOf } from "../facts/host-folders.ts";
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import type { FailureCause } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
-import { currentVersion } from "../commands/versions.ts";
 import { unmetDependency } from "../facts/dependencies.ts";
 import { engineDownCondition, isLost } from "../facts/nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
@@ -13,8 +14,7 @@ import { transferOf } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, Service, Task, Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
-import { findUnmetConstraint } from "../place/node-constraints.ts";
-import { volumeNames } from "../place/placement-request.ts";
+import { findUnmetConstraint } from "../facts/node-constraints.ts";
 
 type CandidateNodeIds = readonly (NodeId | undefined)[];
 

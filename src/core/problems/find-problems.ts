@@ -18,7 +18,7 @@ import { certificateProblems, type CertificateWithExpiry } from "./certificates.
 import { channelProblems } from "./channels.ts";
 import { controllerProblems } from "./controllers.ts";
 import { storageProblems, type StorageStatus } from "./coordinator.ts";
-import type { AgeMsOf } from "./data-advice.ts";
+import type { AgeMsOf } from "../volumes/data-advice.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { registryProblems } from "./registries.ts";

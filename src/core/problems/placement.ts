@@ -13,7 +13,7 @@ import {
 } from "../facts/host-folders.ts";
 import type { Service } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { findUnmetConstraint } from "../place/node-constraints.ts";
+import { findUnmetConstraint } from "../facts/node-constraints.ts";
 import { singleNodeServices } from "../place/rebalance.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 import { ingressLineOf } from "./traefik-routes.ts";

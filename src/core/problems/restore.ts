@@ -7,7 +7,7 @@ import { functionStackName } from "../model/function.ts";
 import { shortReference } from "../model/image.ts";
 import type { Cluster } from "../model/records.ts";
 import type { MissingItem, RestoreRecord } from "../model/restore.ts";
-import { ADD_AGAIN_WARNING, addAgainCommand } from "../restore/add-again.ts";
+import { ADD_AGAIN_WARNING, addAgainCommand } from "../facts/add-again.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 /** Limits the names in a message, so that it stays readable in a cluster with many jobs. */

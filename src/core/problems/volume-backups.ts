@@ -12,7 +12,7 @@ import {
   indicatesRepositoryDamage,
   isRepositoryMissing,
 } from "../facts/volume-backups.ts";
-import type { AgeMsOf } from "./data-advice.ts";
+import type { AgeMsOf } from "../volumes/data-advice.ts";
 import type { ProblemDetails } from "./problem.ts";
 
 /** Long enough to be seen after an automatic promotion on a weekend. The backup itself stays. */

@@ -5,16 +5,11 @@
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
+import { KEPT_COPY_WARNING_MS } from "../volumes/data-risk.ts";
 import { commandToBringBack } from "../volumes/same-moment.ts";
-import { type AgeMsOf, otherVolumesCaveat, recoveryAdvice } from "./data-advice.ts";
+import { type AgeMsOf, otherVolumesCaveat, recoveryAdvice } from "../volumes/data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { volumeBackupProblems } from "./volume-backups.ts";
-
-/**
- * If most of a volume's data was deleted or rewritten, davit preserves the replica's earlier data as a "kept copy".
- * A warning about the kept copy is shown for this long. Afterwards only `davit volume ls` lists the copy.
- */
-export const KEPT_COPY_WARNING_MS = 86_400_000;
 
 /** The ways to go on if a volume's node was removed. */
 export type RemovedNodeOptions = {

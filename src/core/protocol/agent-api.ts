@@ -197,3 +197,5 @@ export function matchAgentRoute(
 export function agentPath(name: AgentEndpoint, taskId = ""): string {
   return AGENT_ROUTES[name].path.replace("{taskId}", taskId);
 }
+
+export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;

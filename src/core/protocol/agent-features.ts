@@ -19,6 +19,10 @@ type FeatureRequirement = { readonly protocol: number; readonly feature: string 
  * folder.
  */
 export const FIRST_PROTOCOL_WITH_FOLDERS = 2;
+/**
+ * The first protocol version in which agents can run commands on their host. These commands are needed to delete data.
+ */
+export const FIRST_PROTOCOL_WITH_HOST_COMMANDS = 2;
 
 const FIRST_PROTOCOL_WITH_SECRETS = 2;
 

@@ -1,7 +1,7 @@
 // Defines the requests from the coordinator to an agent to run restic on a volume's backup repository. Data only.
 
-import type { Snapshot } from "../model/volume-backup.ts";
-import type { PeerListener, PeerRoute } from "./volume-operations.ts";
+import type { Snapshot, SnapshotResult } from "../model/volume-backup.ts";
+import type { PeerListener, PeerRoute } from "./peer-route.ts";
 
 /** The folder of one volume in a repository, as the node that runs restic reaches it. */
 export type RepositoryLocation =
@@ -51,28 +51,6 @@ export type SnapshotRequest = {
   readonly previousAtMs?: number | undefined;
   /** If true, restic also reads the files whose size and times have not changed. */
   readonly readsAllFiles?: boolean;
-};
-
-export type SnapshotResult = {
-  readonly snapshot: string;
-  readonly bytes: number;
-  /** The number of bytes that were not yet in the repository. */
-  readonly addedBytes: number;
-  /** The number of regular files, and how many of them are unchanged. Agents of davit 0.2.0 do not count them. */
-  readonly files?: number;
-  readonly unchangedFiles?: number;
-  /**
-   * The most recent earlier snapshots, as the node recorded them with the data. Absent if the node cannot record them.
-   */
-  readonly earlierSnapshots?: readonly string[];
-  /** Names the files that are missing from the snapshot, if there are any. */
-  readonly readFailure?: string;
-  /** Set if a command in the `before` text failed, but the text went on and ended with success. */
-  readonly beforeFailure?: string;
-  /** Parts of the settings that had no effect. */
-  readonly warnings: readonly string[];
-  /** Remarks for the result, such as the error output of a command that succeeded. */
-  readonly notes: readonly string[];
 };
 
 export type RestoreRequest = {

@@ -2,6 +2,10 @@
 // `volumeOperation`, which streams bytes in both directions and ends the operation when the connection closes. The first
 // input frame holds the request as JSON, and the exit frame holds the outcome.
 
+import type { NodeId } from "../model/ids.ts";
+import type { VolumeTransfer } from "../model/volume-transfer.ts";
+import type { State } from "../model/world.ts";
+import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "./agent-features.ts";
 import type { BackupOperations } from "./backup-calls.ts";
 import type { ErrorCode, ErrorKind } from "../model/errors.ts";
 import type { TransferOperations } from "./volume-transfer-calls.ts";
@@ -26,23 +30,14 @@ export type VolumeOperationOutcome =
       };
     };
 
-/**
- * How an operation reaches its peer, an operation on another node. `direct` is an SSH connection with a one-time key.
- * With `relay`, the coordinator forwards each operation's output to the other's input.
- */
-export type PeerRoute =
-  | { readonly kind: "relay" }
-  | {
-      readonly kind: "direct";
-      readonly host: string;
-      readonly port: number;
-      /** The SSH host key, in the form `<key type> <Base64 key>`. */
-      readonly hostKey: string;
-      readonly privateKey: string;
-    };
+/** Whether the node's agent is new enough to move, import and export volumes. */
+export function hasVolumeOperations({ nodeStatus }: State, id: NodeId): boolean {
+  return (nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS;
+}
 
-/**
- * How an operation accepts the connection from its peer. With `direct`, the operation outputs one byte when it has
- * authorized the one-time SSH key, and another when the peer has connected.
- */
-export type PeerListener = { readonly kind: "relay" } | { readonly kind: "direct"; readonly publicKey: string };
+/** Returns why a transfer waits for an upgrade, or undefined if the agents of its nodes are new enough. */
+export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): string | undefined {
+  const nodeId = [to, from].find((id) => id !== undefined && !hasVolumeOperations(state, id));
+  const name = state.node.get(nodeId ?? "")?.name;
+  return name === undefined ? undefined : `the agent of ${name} is too old to copy data: run davit upgrade`;
+}

@@ -2,7 +2,7 @@
 // imports and exports. One pass of a copy calls `describeCopy`, `scanChanges`, `prepareCopy`, `sendFiles` with
 // `receiveFiles`, and `saveListing`, in this order.
 
-import type { PeerListener, PeerRoute } from "./volume-operations.ts";
+import type { PeerListener, PeerRoute } from "./peer-route.ts";
 
 /** The disk space that files occupy, or that is free. */
 export type DiskSpace = { readonly bytes: number; readonly inodes: number };

@@ -6,7 +6,7 @@ import { tiedNodesOf } from "../facts/tied-nodes.ts";
 import { ChangeSet } from "../commands/change-set.ts";
 import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
-import { fitsOneStack } from "../confinement/stack-scope.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { includesGeneration } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";

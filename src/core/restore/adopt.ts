@@ -4,18 +4,18 @@
 
 import { stateRank } from "../assignments/merge-status.ts";
 import { previewExpiries } from "../commands/stacks/previews.ts";
-import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
 import { volumesWithExposedCommands } from "../confinement/token-content.ts";
+import { nodeName } from "../facts/nodes.ts";
+import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
 import { withoutIdleReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { volumeNames } from "../place/placement-request.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
-import { ADD_AGAIN_WARNING, addAgainCommand } from "./add-again.ts";
+import { ADD_AGAIN_WARNING, addAgainCommand } from "../facts/add-again.ts";
 import { adoptNetworkOwners } from "./adopt-networks.ts";
 import { adoptService } from "./adopt-service.ts";
 import { disownSharedVolumes, hasSameDriver } from "./adopt-volumes.ts";

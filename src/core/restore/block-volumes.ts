@@ -3,7 +3,7 @@
 // `unreportedHosts` lists the hosts that joined after the backup was made. This file also cancels the volume operations
 // that were in progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
-import { mayHaveDataOf } from "../commands/volumes/volume-users.ts";
+import { mayHaveDataOf } from "../facts/volume-users.ts";
 import { withoutBrackets } from "../model/ip-address.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";

@@ -4,7 +4,7 @@
 // leaves the others alone. Pure.
 
 import { imageReferencesToKeep } from "../commands/images.ts";
-import { currentVersion } from "../commands/versions.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import { isEdgeNode } from "../facts/sites.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { isClusterImage, referenceHasName, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";

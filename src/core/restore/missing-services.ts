@@ -2,8 +2,9 @@
 // tasks ("adoption"). The nodes' routes (their network configuration) list every service, including jobs and services
 // scaled to zero, but contain no specs. So such services can be reported, but not reconstructed. Pure.
 
-import { usedConfigIds } from "../assignments/assignments.ts";
-import { currentVersion, versionsOf } from "../commands/versions.ts";
+import { versionsOf } from "../commands/versions.ts";
+import { currentVersion } from "../facts/current-version.ts";
+import { usedConfigIds } from "../facts/used-configs.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";

@@ -1,10 +1,10 @@
 // Records the services, secrets and images that nodes report but the restored state still lacks. `davit status`
 // shows this record, and deployments use it to refuse an older image or an older value of a secret. Pure.
 
-import { itemsMissingAfterRestore } from "../commands/restore.ts";
 import { findSecretByName } from "../commands/stacks/stack-secrets.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
+import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { canonicalJson } from "../model/canonical.ts";
 import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";

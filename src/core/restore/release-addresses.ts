@@ -3,8 +3,9 @@
 // Its earlier versions lose it too, so that no rollback brings it back. Pure.
 
 import { INGRESS_PORTS } from "../commands/checks/check-ingress.ts";
-import { currentVersion, versionsOf } from "../commands/versions.ts";
+import { versionsOf } from "../commands/versions.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
+import { currentVersion } from "../facts/current-version.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";

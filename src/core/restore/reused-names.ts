@@ -1,10 +1,10 @@
 // After the coordinator's backup was made, a confined stack may have removed a volume, secret or network, and another
 // stack may have created one of the same name. This file keeps the restored confined stack away from it. Pure.
 
-import { currentVersion } from "../commands/versions.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
-import { versionViolations } from "../confinement/missing-grants.ts";
-import { StackScope } from "../confinement/stack-scope.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
+import { currentVersion } from "../facts/current-version.ts";
+import { versionViolations } from "../grants/missing-grants.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import type { TaskAssignment } from "../model/assignments.ts";

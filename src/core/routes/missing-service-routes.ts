@@ -1,7 +1,7 @@
 // Keeps the DNS names of the services that a restore of the coordinator has lost. Without them, a caller would get the
 // address of another stack's service with the same name or alias. Pure.
 
-import { itemsMissingAfterRestore } from "../commands/restore.ts";
+import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import type { ServiceRoutes } from "../model/routes.ts";
 import type { State } from "../model/world.ts";
 

@@ -2,9 +2,9 @@
 // endpoints. A removed service stays listed until its last task has ended. Its tasks stay in their networks but get no
 // connections. Pure.
 
-import { own } from "../confinement/container-rules.ts";
-import { findMissingGrants } from "../confinement/missing-grants.ts";
-import { StackScope } from "../confinement/stack-scope.ts";
+import { own } from "../grants/container-rules.ts";
+import { findMissingGrants } from "../grants/missing-grants.ts";
+import { StackScope } from "../grants/stack-scope.ts";
 import { confinedPatternsOf, hasConfinedWriter } from "../facts/confined-stacks.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";

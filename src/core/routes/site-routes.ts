@@ -8,7 +8,7 @@ import { assertNever } from "../model/invariant.ts";
 import type { Node, Service } from "../model/records.ts";
 import type { RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { mayRunOn } from "../place/node-constraints.ts";
+import { mayRunOn } from "../facts/node-constraints.ts";
 
 /** How much of a section a site gets. A service that runs elsewhere comes without its published ports. */
 export type SectionShare = "whole" | "withoutPorts" | "none";

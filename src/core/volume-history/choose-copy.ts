@@ -8,7 +8,7 @@ import { includesGeneration, isBeforeGeneration, type Lineage, lineagesOf, mayUs
 import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
-import type { DataCopy } from "./inventory.ts";
+import type { DataCopy } from "../volumes/inventory.ts";
 
 export type CopyChoice =
   /** The pin needs no new generation. */

@@ -1,13 +1,13 @@
 // Notices "other data": files in a Docker volume that has the name of one of the cluster's volumes, but that davit has
 // neither created nor used. A host may bring it along when it joins. Pure.
 
-import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
+import { isMountedByGlobalService } from "../facts/volume-users.ts";
+import { nodeName } from "../facts/nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
-import type { PinReconcileContext } from "./reconcile-pin.ts";
+import type { PinReconcileContext } from "./reconcile-context.ts";
 
 /** Returns the pin with the nodes that have other data, and adds an event for each new one. */
 export function withOtherData(

@@ -4,9 +4,9 @@
 // volume driver. A new generation begins whenever a volume's tasks switch to other data, and a `lineage` is a
 // generation and its predecessors. Pure.
 
-import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
+import { isMountedByGlobalService } from "../facts/volume-users.ts";
 import { tracksDataHistory, volumeBlockReason } from "../facts/blocked-volumes.ts";
+import { nodeName } from "../facts/nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { includesGeneration, isNewGeneration } from "../model/data-history.ts";
@@ -15,7 +15,7 @@ import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
 import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
-import type { Inventories } from "./inventory.ts";
+import type { Inventories } from "../volumes/inventory.ts";
 
 export function pendingRoleAssignments(
   state: State,

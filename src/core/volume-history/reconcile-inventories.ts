@@ -6,19 +6,19 @@ import { ChangeSet } from "../commands/change-set.ts";
 import type { CommandContext, CommandOutcome } from "../commands/command.ts";
 import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { unreportedHostOf } from "../commands/volumes/node-data.ts";
-import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, nodeName } from "../facts/nodes.ts";
 import { primaryNodeOf } from "../facts/volume-replicas.ts";
-import { hasVolumeOperations } from "../facts/volume-transfers.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { Cluster, Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
+import { hasVolumeOperations } from "../protocol/volume-operations.ts";
+import type { PinReconcileContext } from "./reconcile-context.ts";
 import { stopOutdatedTasks, withHolds, withStackChanges } from "./stack-changes.ts";
-import { type Inventories, type Inventory, isMissingOnNode } from "./inventory.ts";
+import { type Inventories, type Inventory, isMissingOnNode } from "../volumes/inventory.ts";
 import {
   markDataFromBeforePreviews,
   recordEarlyAnswers,
@@ -27,7 +27,7 @@ import {
   recordUnknownVolumes,
   removeLostReplacedVolumes,
 } from "./record-volumes.ts";
-import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
+import { reconcileVolumePin } from "./reconcile-pin.ts";
 import { disownReusedVolumes, findReusedVolumes, withReusedVolumesForgotten } from "./reused-volumes.ts";
 
 export function reconcileInventories(

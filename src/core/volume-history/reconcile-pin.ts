@@ -3,13 +3,11 @@
 // has a history file that names its generation (one decision about which data is current). A lineage is a generation
 // together with the generations that it supersedes. Pure.
 
-import type { ChangeSet } from "../commands/change-set.ts";
 import { updateLastBackupOrigin } from "../commands/volumes/kept-backups.ts";
 import { putPin, repin } from "../commands/volumes/node-data.ts";
-import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedByGlobalService, mayHaveDataOf } from "../commands/volumes/volume-users.ts";
+import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, nodeName } from "../facts/nodes.ts";
 import {
   awaitedHostNames,
   hadGenerationOn,
@@ -21,9 +19,9 @@ import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { includesGeneration } from "../model/data-history.ts";
-import type { IdSource, NodeId } from "../model/ids.ts";
+import type { NodeId } from "../model/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
-import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import {
   type CopyChoice,
@@ -33,19 +31,10 @@ import {
   findSuccessor,
   reportedLineages,
 } from "./choose-copy.ts";
-import { copiesOf, type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
+import { copiesOf, type DataCopy, isMissingOnNode } from "../volumes/inventory.ts";
 import { withOtherData } from "./other-data.ts";
 import { keptDataOf } from "../facts/removed-volumes.ts";
-
-export type PinReconcileContext = {
-  readonly state: State;
-  readonly inventories: Inventories;
-  readonly changeSet: ChangeSet;
-  readonly nowMs: number;
-  readonly newId: IdSource;
-  /** The hosts that have not reported their volumes since a restore. */
-  readonly unreportedHosts: readonly UnreportedHost[];
-};
+import type { PinReconcileContext } from "./reconcile-context.ts";
 
 /**
  * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node of

@@ -5,17 +5,16 @@
 
 import { putPin } from "../commands/volumes/node-data.ts";
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
-import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { isMountedByGlobalService } from "../facts/volume-users.ts";
+import { clusterOf, nodeName } from "../facts/nodes.ts";
 import { tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { parseRepository } from "../model/backup-repository.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
-import { copiesOf, isMissingOnNode } from "./inventory.ts";
-import type { PinReconcileContext } from "./reconcile-pin.ts";
+import { copiesOf, isMissingOnNode } from "../volumes/inventory.ts";
+import type { PinReconcileContext } from "./reconcile-context.ts";
 import { findReusedVolumes } from "./reused-volumes.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import { includesGeneration } from "../model/data-history.ts";

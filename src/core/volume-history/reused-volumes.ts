@@ -2,15 +2,15 @@
 // restored stack must neither start on that data nor delete it with its own. Pure.
 
 import type { ChangeSet } from "../commands/change-set.ts";
-import { mountsVolume } from "../commands/volumes/volume-users.ts";
-import { fitsOneStack } from "../confinement/stack-scope.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { includesGeneration } from "../model/data-history.ts";
 import type { Volume } from "../model/records.ts";
 import type { MissingService } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
-import { copiesOf, type Inventories } from "./inventory.ts";
+import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 
 /** Returns such volumes. The volumes of a service's replicas count together with their template. */
 export function findReusedVolumes(state: State, inventories: Inventories): readonly Volume[] {

@@ -2,14 +2,14 @@
 // has changed to another volume, or a volume has got a second copy. Pure.
 
 import { tracksDataHistory } from "../facts/blocked-volumes.ts";
+import { specOf } from "../facts/current-version.ts";
 import { nodesUsingVolume } from "../facts/tied-nodes.ts";
-import { specOf } from "../commands/versions.ts";
 import { stopTasksOnFormerVolumes } from "../commands/volumes/former-volumes.ts";
-import { mountedTogether, mountsVolume } from "../commands/volumes/volume-users.ts";
+import { mountedTogether, mountsVolume } from "../facts/volume-users.ts";
 import type { Change, Cluster, Service, Volume } from "../model/records.ts";
 import type { MissingService, RestoreRecord } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
-import { copiesOf, type Inventories } from "./inventory.ts";
+import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 
 type LastMounts = { readonly service: Service; readonly lastNames: readonly string[] };
 type UnknownVolume = { readonly name: string; readonly stack: string; readonly usedAtMs: number };

@@ -5,8 +5,13 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import type { AcceptedRisk, CopyRiskView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import { formatBytes } from "../model/format-bytes.ts";
-import type { AgeMsOf } from "../problems/data-advice.ts";
-import { KEPT_COPY_WARNING_MS } from "../problems/volumes.ts";
+import type { AgeMsOf } from "./data-advice.ts";
+
+/**
+ * If most of a volume's data was deleted or rewritten, davit preserves the replica's earlier data as a "kept copy".
+ * A warning about the kept copy is shown for this long. Afterwards only `davit volume ls` lists the copy.
+ */
+export const KEPT_COPY_WARNING_MS = 86_400_000;
 
 export type DataFacts = {
   readonly volumes: readonly VolumeView[];

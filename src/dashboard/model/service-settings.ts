@@ -8,7 +8,7 @@ import type * as specs from "../../contract/service-spec.ts";
 import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "../../contract/update-policy.ts";
 import { DEFAULT_SETTLE_MS } from "../../core/model/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "../../core/model/update-policy.ts";
-import { renderConstraint } from "../../core/place/constraint.ts";
+import { renderConstraint } from "../../core/facts/constraint.ts";
 import { containerSettings } from "./container-settings.ts";
 import {
   describeConverted,

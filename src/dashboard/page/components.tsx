@@ -2,7 +2,7 @@
 
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { formatDuration, shortImage } from "../../cli/render/units.ts";
+import { formatDuration, shortImage } from "../../client/units.ts";
 import { functionStackName, isServerlessFunction } from "../../core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";

@@ -2,7 +2,7 @@
 // the newest deployment.
 
 import type { VNode } from "preact";
-import { shortImage } from "../../cli/render/units.ts";
+import { shortImage } from "../../client/units.ts";
 import type { RolloutDetailView } from "../../contract/rollouts.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { formatBytes } from "../../core/model/format-bytes.ts";
-import { shortImage } from "../../cli/render/units.ts";
+import { shortImage } from "../../client/units.ts";
 import type { ImageCheckView, ImageView } from "../../contract/images.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";

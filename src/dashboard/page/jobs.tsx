@@ -1,7 +1,7 @@
 // Renders the list of jobs, and the page of one job with its runs and their logs.
 
 import type { VNode } from "preact";
-import { formatDuration } from "../../cli/render/units.ts";
+import { formatDuration } from "../../client/units.ts";
 import type { JobView } from "../../contract/jobs.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";

@@ -3,7 +3,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { shortImage } from "../../cli/render/units.ts";
+import { shortImage } from "../../client/units.ts";
 import type { VersionHistoryView } from "../../contract/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";

@@ -8,7 +8,7 @@ import type { VolumeView } from "../../contract/volumes.ts";
 import { promotionWarnings } from "../../core/facts/promotion-warnings.ts";
 import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
-import { formatDuration } from "../../cli/render/units.ts";
+import { formatDuration } from "../../client/units.ts";
 import { volumeTrouble } from "../model/volume-trouble.ts";
 import { DateTime, DefinitionList, FailureNotice } from "./components.tsx";
 import type { DialogAction } from "./dialog.tsx";

@@ -13,9 +13,9 @@ import {
 import type { CopyTransports } from "../../../src/coordinator/volumes/copy-passes.ts";
 import { createPeerPipe } from "../../../src/coordinator/volumes/peer-pipes.ts";
 import type { Node } from "../../../src/core/model/records.ts";
+import { UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
-import { UPGRADE_RESPONSE } from "../../../workers/agent/http/exec.ts";
 import { runOnHost } from "../../../workers/agent/network/run-command.ts";
 import { serveVolumeOperation } from "../../../workers/agent/volumes/serve-operation.ts";
 import { silentLog } from "../../fakes/silent-log.ts";

@@ -5,7 +5,7 @@ import { DefaultManagerController } from "../../../src/coordinator/nodes/default
 import { removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { parseConstraint } from "../../../src/core/place/constraint.ts";
+import { parseConstraint } from "../../../src/core/facts/constraint.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";

@@ -10,7 +10,7 @@ import { resolveService } from "../../../src/core/commands/resolve.ts";
 import { removeService, scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
-import { volumeGroupOf } from "../../../src/core/commands/volumes/volume-groups.ts";
+import { volumeGroupOf } from "../../../src/core/volumes/volume-groups.ts";
 import { measureStacks } from "../../../src/core/facts/stack-size.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { load } from "../../compose/harness.ts";

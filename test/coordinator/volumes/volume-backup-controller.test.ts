@@ -9,7 +9,7 @@ import { decrypt } from "../../../src/auth/encryption.ts";
 import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
 import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
-import { ensureDefaultPassword, PASSWORD_SECRET } from "../../../src/core/commands/volumes/backup-secrets.ts";
+import { ensureDefaultPassword } from "../../../src/core/commands/volumes/backup-secrets.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { createToken } from "../../../src/core/commands/tokens.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
@@ -18,7 +18,7 @@ import { backUpVolume, cancelRestore, restoreVolume } from "../../../src/core/co
 import { completeTransfer, cancelTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
+import { type Snapshot, type VolumeBackup, PASSWORD_SECRET } from "../../../src/core/model/volume-backup.ts";
 import { applyChanges, type State, type World } from "../../../src/core/model/world.ts";
 import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";

@@ -3,7 +3,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { VolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
+import type { VolumeReplicaClient } from "../../../src/coordinator/volumes/replica-calls.ts";
 import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica, shouldAutoPromote } from "../../../src/core/commands/volumes/promote-volume-replica.ts";

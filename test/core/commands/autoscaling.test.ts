@@ -7,7 +7,7 @@ import { scaleDownIdle, servicesToWake, wakeServices } from "../../../src/core/c
 import { withinLimits } from "../../../src/core/commands/limits.ts";
 import { scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { currentVersion } from "../../../src/core/commands/versions.ts";
+import { currentVersion } from "../../../src/core/facts/current-version.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Service } from "../../../src/core/model/records.ts";
 import { desiredReplicas } from "../../../src/core/model/scale.ts";

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { validateProgram, validateProgramVolumes } from "../../../src/core/commands/checks/check-program.ts";
 import { shouldResolveTag } from "../../../src/core/commands/image-digests.ts";
-import { serviceRule } from "../../../src/core/confinement/spec-rules.ts";
-import { StackScope } from "../../../src/core/confinement/stack-scope.ts";
+import { serviceRule } from "../../../src/core/grants/spec-rules.ts";
+import { StackScope } from "../../../src/core/grants/stack-scope.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { findUnsupportedFeature } from "../../../src/core/protocol/agent-features.ts";
 import { load, problems, services } from "../../compose/harness.ts";

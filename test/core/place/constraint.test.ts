@@ -9,7 +9,7 @@ import {
   meetsConstraint,
   parseConstraint,
   renderConstraint,
-} from "../../../src/core/place/constraint.ts";
+} from "../../../src/core/facts/constraint.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
 function isMet(text: string, labels: Record<string, string> = {}): boolean {

@@ -16,7 +16,7 @@ import type { Service, Task } from "../../../src/core/model/records.ts";
 import { isNodeLocalVolume, type ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
-import { meetsConstraint } from "../../../src/core/place/constraint.ts";
+import { meetsConstraint } from "../../../src/core/facts/constraint.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../../../src/core/plan/plan-builder.ts";
 import type { Step } from "../../../src/core/plan/step.ts";
 import { describeStep } from "../../../src/core/plan/describe-step.ts";

@@ -7,7 +7,7 @@ import { putSecret } from "../../../src/core/commands/secrets.ts";
 import { rollbackService } from "../../../src/core/commands/services.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { confine } from "../../../src/core/confinement/confine.ts";
-import { StackScope } from "../../../src/core/confinement/stack-scope.ts";
+import { StackScope } from "../../../src/core/grants/stack-scope.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
 import type { NetworkSpec, PortSpec, StackSpec } from "../../../src/core/model/service-spec.ts";

@@ -2,10 +2,11 @@
 
 import { expect, test } from "vitest";
 import { RoutesBuilder } from "../../../src/coordinator/documents/routes-documents.ts";
-import { dismissRestoreWarnings, itemsMissingAfterRestore } from "../../../src/core/commands/restore.ts";
+import { dismissRestoreWarnings } from "../../../src/core/commands/restore.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { specOf } from "../../../src/core/commands/versions.ts";
 import { confine } from "../../../src/core/confinement/confine.ts";
+import { specOf } from "../../../src/core/facts/current-version.ts";
+import { itemsMissingAfterRestore } from "../../../src/core/facts/missing-items.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import type { NetworkSpec, ServiceSpec, StackSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState } from "../../../src/core/model/world.ts";

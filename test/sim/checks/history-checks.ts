@@ -2,9 +2,9 @@
 // epoch, and epochs increase. S2: an agent accepts only one chain of coordinators, and its data never goes back. S5:
 // acknowledged changes are on disk, and no agent has uncommitted data.
 
+import type { DocumentVersion } from "../../../src/core/model/document-version.ts";
 import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
 import type { Change } from "../../../src/core/model/records.ts";
-import type { DocumentVersion } from "../../../src/core/model/assignments.ts";
 import type { Commit } from "../../../src/ports/store.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";

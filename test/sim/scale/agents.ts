@@ -5,9 +5,10 @@
 
 import { createServer, type Socket } from "node:net";
 import { canonicalJson } from "../../../src/core/model/canonical.ts";
+import type { DocumentVersion } from "../../../src/core/model/document-version.ts";
 import type { Routes } from "../../../src/core/model/routes.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskAssignment, AssignmentsDelta, DocumentVersion } from "../../../src/core/model/assignments.ts";
+import type { TaskAssignment, AssignmentsDelta } from "../../../src/core/model/assignments.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
 import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
 import {

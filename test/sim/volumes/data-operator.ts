@@ -10,7 +10,7 @@ import { startService, stopService } from "../../../src/core/commands/stop-start
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { useVolumeData } from "../../../src/core/commands/volumes/use-volume-data.ts";
 import { backUpVolume, cancelRestore, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { volumesToSwitch } from "../../../src/core/commands/volumes/volume-groups.ts";
+import { volumesToSwitch } from "../../../src/core/volumes/volume-groups.ts";
 import { importVolume, moveVolume, resolveImportTarget } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";

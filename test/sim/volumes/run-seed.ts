@@ -2,9 +2,9 @@
 // and random faults. After the faults, the user follows davit's advice, and all services must run again (D4).
 
 import { volumeView } from "../../../src/api/volumes/volume-views.ts";
-import { commandContextFactory } from "../../../src/coordinator/backend.ts";
+import { commandContextFactory } from "../../../src/coordinator/command-context.ts";
 import { createVolumeControllers } from "../../../src/coordinator/volumes/volume-controllers.ts";
-import { mountsVolume } from "../../../src/core/commands/volumes/volume-users.ts";
+import { mountsVolume } from "../../../src/core/facts/volume-users.ts";
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";

@@ -3,7 +3,7 @@
 
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { EXEC_PROTOCOL, type QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import { type QueryReader, UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
 import {
   EXEC_FRAME,
   encodeExecFrame,
@@ -13,8 +13,6 @@ import {
 import { EngineError, type ExecRequest, type ExecSession } from "../../../src/ports/container-engine.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { functionAssignmentOf } from "./logs.ts";
-
-export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
 
 /**
  * The limit for input that the command has not read yet. Above this limit, the agent stops reading from the connection.

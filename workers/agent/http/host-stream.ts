@@ -4,10 +4,10 @@
 
 import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
-import type { HostStreamExit, QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import { type HostStreamExit, type QueryReader, UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
 import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
-import { readArgv, UPGRADE_RESPONSE } from "./exec.ts";
+import { readArgv } from "./exec.ts";
 
 /** How much of the end of the program's stderr is kept for the exit frame. */
 const MAX_STDERR_CHARS = 4_096;

@@ -5,9 +5,9 @@ import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { createServer } from "node:net";
 import type { Duplex } from "node:stream";
+import { UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
 import { Tunnel } from "../../../src/core/protocol/tunnel.ts";
 import { grantGroupAccess } from "../session/control-server.ts";
-import { UPGRADE_RESPONSE } from "./exec.ts";
 
 export class SocketTunnel {
   readonly #socketPath: string;

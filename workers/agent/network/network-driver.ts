@@ -5,9 +5,9 @@
 // rules. However, the node reports the routes as applied only after both stages, because until then the proxy may still
 // send requests to a task that was removed from load balancing.
 
+import { type DocumentVersion, compareDocumentVersions } from "../../../src/core/model/document-version.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
 import type { MeshRoutes } from "../../../src/core/model/routes.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";

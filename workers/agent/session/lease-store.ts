@@ -4,8 +4,8 @@
 // an agent restart but not a reboot. A task that must never run twice also has a task lease, and is stopped when that
 // lease expires.
 
+import { type DocumentVersion, compareDocumentVersions } from "../../../src/core/model/document-version.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";

@@ -2,6 +2,7 @@
 // coordinator) and a generation (a change counter). Changes arrive as deltas, which are applied in version order and
 // written to disk before the agent acts on them. Registry logins are kept on tmpfs only.
 
+import type { DocumentVersion } from "../../../src/core/model/document-version.ts";
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type {
@@ -10,7 +11,6 @@ import type {
   TaskAssignment,
   Assignments,
   AssignmentsDelta,
-  DocumentVersion,
 } from "../../../src/core/model/assignments.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import { taskSectionKey } from "../../../src/core/assignments/assignments.ts";

@@ -3,10 +3,10 @@
 
 import { type Duplex, PassThrough } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
+import { UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
 import type { VolumeOperationName, VolumeOperationOutcome } from "../../../src/core/protocol/volume-operations.ts";
 import type { PassOptions } from "../../../src/core/protocol/volume-transfer-calls.ts";
-import { UPGRADE_RESPONSE } from "../http/exec.ts";
 import { type OperationContext, PeerConnectionError, type VolumeOperationDeps } from "./operation.ts";
 import { VOLUME_OPERATIONS } from "./operations.ts";
 import { observePrograms, writeWithBackpressure } from "./program.ts";

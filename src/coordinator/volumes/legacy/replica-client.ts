@@ -3,6 +3,7 @@
 
 import type { VolumeId } from "../../../core/model/ids.ts";
 import type { Node, Volume } from "../../../core/model/records.ts";
+import type { VolumeReplicaClient } from "../replica-calls.ts";
 import {
   compareReplicaArgv,
   type ReplicaVolumes,
@@ -20,7 +21,6 @@ import { STATE_DIR } from "../../../ssh/paths.ts";
 import { discardIncomingArgv, swapInArgv, removeFilesArgv, sendArgv, unpackArgv } from "./volume-scripts.ts";
 import { discardOutput } from "../../agent-client/host-stream.ts";
 import type { VolumeClientInput } from "../volume-client.ts";
-import type { VolumeReplicaClient } from "../volume-replica-client.ts";
 
 export function createLegacyReplicaClient(
   { clusterId, stream, pipe }: Pick<VolumeClientInput, "clusterId" | "stream" | "pipe">,

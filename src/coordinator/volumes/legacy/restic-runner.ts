@@ -2,12 +2,12 @@
 // refused until the agent is upgraded.
 
 import { DavitError } from "../../../core/model/errors.ts";
+import type { SnapshotResult } from "../../../core/model/volume-backup.ts";
 import type {
   ResticInput,
   ResticOperation,
   ResticResult,
   SnapshotRequest,
-  SnapshotResult,
 } from "../../../core/protocol/backup-calls.ts";
 import { describeFileError, hasVanished, parseFileError } from "../../../core/protocol/restic-errors.ts";
 import { formatTruncatedList, parseBackupSummary, parseSnapshots } from "../../../core/protocol/restic-output.ts";

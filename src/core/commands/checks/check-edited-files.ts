@@ -1,10 +1,11 @@
 // Checks a rollback against the edits of writable local files and folders. They are in no version, so they stay. Pure.
 
+import { specOf } from "../../facts/current-version.ts";
+import { volumeNames } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import { volumeNames } from "../../place/placement-request.ts";
-import { specOf, versionsOf } from "../versions.ts";
+import { versionsOf } from "../versions.ts";
 
 const REMEDY = "restore the previous files and run davit deploy. A rollback restores only what is mounted with :ro";
 

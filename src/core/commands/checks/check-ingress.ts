@@ -12,8 +12,8 @@ import {
   routeKey,
   tcpProblems,
 } from "../../model/ingress.ts";
-import type { DashboardSettings } from "../../model/dashboard.ts";
 import { isPort } from "../../model/published-port.ts";
+import type { DashboardSettings } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 

@@ -3,7 +3,7 @@
 
 import { closestMatch } from "../../model/closest-match.ts";
 import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../../model/service-spec.ts";
-import { attributeProblem, constraintProblem } from "../../place/constraint.ts";
+import { attributeProblem, constraintProblem } from "../../facts/constraint.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns the errors in a service's own placement rules. */

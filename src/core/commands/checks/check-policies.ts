@@ -3,7 +3,7 @@
 
 import { isJobMode, type ServiceSpec } from "../../model/service-spec.ts";
 import type { UpdatePolicy, UpdateStrategy } from "../../model/update-policy.ts";
-import { needsStopFirst } from "../../plan/stop-first.ts";
+import { needsStopFirst } from "../../facts/stop-first.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum progress deadline. A shorter deadline would fail updates that are merely slow. */

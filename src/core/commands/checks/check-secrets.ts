@@ -2,13 +2,13 @@
 // environment variables. Error messages never contain secret values. Pure.
 
 import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
+import { itemsMissingAfterRestore } from "../../facts/missing-items.ts";
 import { closestMatch } from "../../model/closest-match.ts";
 import type { Secret, SecretValue } from "../../model/secret.ts";
 import { secretUses } from "../../model/secret.ts";
 import type { Labels, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
-import { itemsMissingAfterRestore } from "../restore.ts";
 import { hasBackupsEncryptedWith, ownerOfSecret } from "../secret-users.ts";
 import { usedSecretNames } from "../stacks/select-services.ts";
 

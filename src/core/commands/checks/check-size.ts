@@ -2,7 +2,7 @@
 // its node. The service's ingress routes must also fit into a single frame. Pure.
 
 import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
-import { describeSize, jsonBytes } from "../../protocol/sizes.ts";
+import { describeSize, jsonBytes } from "../../model/sizes.ts";
 import type { ValidationError } from "./validation-error.ts";
 
 /**

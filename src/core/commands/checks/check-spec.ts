@@ -5,6 +5,7 @@
 import { type HostPortBinding, PortClaims } from "../../facts/ports.ts";
 import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../../facts/tasks.ts";
 import { FENCING_TOKEN_VARIABLE } from "../../model/fencing-token.ts";
+import { VOLUME_NAME } from "../../model/mounts.ts";
 import {
   type ContainerSpec,
   isJobMode,
@@ -46,7 +47,6 @@ export const MAX_REPLICAS = 10_000;
 export const MAX_SERVICES = 500;
 
 const SERVICE_NAME = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
-export const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
 /**
  * Throws one DavitError that lists all errors and has the code of the most serious one. `otherServices` are the

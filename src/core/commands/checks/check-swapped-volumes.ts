@@ -2,9 +2,9 @@
 // without its data. Pure.
 
 import { hiddenPathWarnings, unmountedPathWarning } from "../../facts/changed-volumes.ts";
+import { specOf } from "../../facts/current-version.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { specOf } from "../versions.ts";
 
 /** Leaves out a volume that is removed from the stack together with its mount, because that has a warning of its own. */
 export function swappedVolumeWarnings(state: State, { services, volumes }: StackSpec): readonly string[] {

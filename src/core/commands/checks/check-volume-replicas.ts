@@ -4,8 +4,8 @@ import { uncopyableReason } from "../../facts/volume-transfers.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volume-replica.ts";
 import type { State } from "../../model/world.ts";
-import { supportsAnyPlatform } from "../../place/constraint.ts";
-import { findUnmetConstraint } from "../../place/node-constraints.ts";
+import { supportsAnyPlatform } from "../../facts/constraint.ts";
+import { findUnmetConstraint } from "../../facts/node-constraints.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum interval between syncs. Each sync scans all files of the volume on both nodes. */

@@ -11,8 +11,8 @@ import {
   renderConstraint,
   requiresManager,
   supportsAnyPlatform,
-} from "../../place/constraint.ts";
-import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../../place/node-constraints.ts";
+} from "../../facts/constraint.ts";
+import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../../facts/node-constraints.ts";
 import { genericCapacityOf } from "../../place/node-usage.ts";
 
 /** Returns the warnings for all services, or none while the cluster has no nodes. */

@@ -1,6 +1,7 @@
 // Creates, updates and removes a stack's networks during a deployment. A network exists until the last stack has
 // stopped using it. Pure.
 
+import { specOf } from "../../facts/current-version.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { Network } from "../../model/records.ts";
 import type { NetworkSpec } from "../../model/service-spec.ts";
@@ -13,7 +14,6 @@ import {
   addStep,
   nameTakenError,
 } from "./deployment.ts";
-import { specOf } from "../versions.ts";
 
 export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
   const existing = [...deploy.state.network.values()].find((network) => network.name === spec.name);

@@ -1,5 +1,7 @@
 // Creates, updates and removes a stack's services during a deployment. Pure.
 
+import { currentVersion, specOf } from "../../facts/current-version.ts";
+import { itemsMissingAfterRestore } from "../../facts/missing-items.ts";
 import { mainServiceOf } from "../../facts/sidecars.ts";
 import { DavitError } from "../../model/errors.ts";
 import { shortReference } from "../../model/image.ts";
@@ -23,9 +25,8 @@ import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHa
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
 import { applySpec, checkPorts, serviceEvent, withoutStoppedFlag } from "../services.ts";
 import { completionRetryOf, deployUnchangedService } from "../retry-rollout.ts";
-import { itemsMissingAfterRestore } from "../restore.ts";
 import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
-import { currentVersion, specOf, versionRecord } from "../versions.ts";
+import { versionRecord } from "../versions.ts";
 import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
 
 export function deployService(deploy: DeployContext, spec: ServiceSpec, stackServices: readonly ServiceSpec[]): void {

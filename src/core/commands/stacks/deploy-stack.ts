@@ -2,6 +2,7 @@
 // Equivalent settings cause no change. Each step has a description and, if it changes something, an event. A dry run
 // returns the same steps. Pure.
 
+import { specOf } from "../../facts/current-version.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { MissingItem } from "../../model/restore.ts";
@@ -16,7 +17,6 @@ import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { specOf } from "../versions.ts";
 import {
   protectionWarnings,
   deployWarnings,

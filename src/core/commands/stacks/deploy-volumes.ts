@@ -19,7 +19,7 @@ import {
 } from "../volumes/volume-settings.ts";
 import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
-import { formerServicesOf, mountsVolume } from "../volumes/volume-users.ts";
+import { formerServicesOf, mountsVolume } from "../../facts/volume-users.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 
 /**

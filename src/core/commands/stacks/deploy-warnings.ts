@@ -17,7 +17,7 @@ import type { CommandContext } from "../command.ts";
 import { isActiveToken } from "../tokens.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
-import { isMountedOnlyGlobally, mountsVolume } from "../volumes/volume-users.ts";
+import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volume-users.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 
 /**

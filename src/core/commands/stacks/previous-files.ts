@@ -1,6 +1,7 @@
 // Gives a function's new version the files of the version before as a second mount. The runtime serves their hashed
 // assets, so that a page that was loaded before the update still finds its scripts. Pure.
 
+import { currentVersion } from "../../facts/current-version.ts";
 import { phaseOf } from "../../facts/rollouts.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { FILE_VARIABLES, FILES_FOLDER, functionHas, PREVIOUS_FILES_FOLDER } from "../../model/function-files.ts";
@@ -9,7 +10,6 @@ import type { Service } from "../../model/records.ts";
 import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { CommandContext } from "../command.ts";
-import { currentVersion } from "../versions.ts";
 
 /** These variables say which files are public. */
 const ASSET_VARIABLES = [FILE_VARIABLES.assets, FILE_VARIABLES.hashedAssets];

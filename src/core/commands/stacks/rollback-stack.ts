@@ -5,6 +5,7 @@
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
 import { servicesAwaiting } from "../../facts/completion.ts";
+import { currentVersion } from "../../facts/current-version.ts";
 import { isPausedByFailure } from "../../facts/rollouts.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
@@ -15,7 +16,7 @@ import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-fil
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
 import { applyRollback, checkVolumesExist, restartDependents } from "../services.ts";
-import { currentVersion, rollbackTarget, versionsOf } from "../versions.ts";
+import { rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { byName } from "./deployment.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";

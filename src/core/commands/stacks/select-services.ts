@@ -1,7 +1,7 @@
 // Reduces a stack's specification to some of its services and the resources that they use, for `davit deploy SERVICE`.
 // Pure.
 
-import { usedConfigIds } from "../../assignments/assignments.ts";
+import { usedConfigIds } from "../../facts/used-configs.ts";
 import { secretUses } from "../../model/secret.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 

@@ -5,7 +5,7 @@ import type { Change, Cluster, Node } from "../../model/records.ts";
 import type { UnreportedHost } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { unreportedHostOf } from "./node-data.ts";
-import { mayHaveDataOf } from "./volume-users.ts";
+import { mayHaveDataOf } from "../../facts/volume-users.ts";
 
 /** This also applies to a node that has answered, because the copies are compared only when all have. */
 export function awaitRemovedHost(state: State, node: Node): readonly Change[] {

@@ -4,7 +4,7 @@ import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { BackupHooks } from "../../protocol/backup-calls.ts";
 import { owningStackOf } from "./volume-settings.ts";
-import { mountsVolume } from "./volume-users.ts";
+import { mountsVolume } from "../../facts/volume-users.ts";
 
 /**
  * The commands come from one stack's Compose file, so they never run in a container of another stack. If no stack owns

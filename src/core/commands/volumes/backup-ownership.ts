@@ -3,7 +3,7 @@
 // new volume's snapshot would become the newest one. The retention policy would then remove the backups that the user
 // may be about to restore. Pure.
 
-import { backupFailureCauseOf } from "../../facts/volume-backups.ts";
+import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "../../facts/volume-backups.ts";
 import type { VolumeId } from "../../model/ids.ts";
 import type { Change } from "../../model/records.ts";
 import type { Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
@@ -11,22 +11,6 @@ import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { updateLastBackupOrigin } from "./kept-backups.ts";
-
-/**
- * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
- * the repository of its last backup. `usedSettings` holds the settings of that backup.
- */
-function ownedRepositoriesOf({ ownedRepositories, usedSettings }: VolumeBackup): readonly string[] {
-  return ownedRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
-}
-
-export function ownsRepository(record: VolumeBackup, repository: string): boolean {
-  return ownedRepositoriesOf(record).some((own) => isSameRepository(own, repository));
-}
-
-function isSameRepository(a: string, b: string): boolean {
-  return a.replace(/\/+$/, "") === b.replace(/\/+$/, "");
-}
 
 /** Returns the ID of the last backup, unless the user has abandoned the data that it was made from. */
 function lastOwnSnapshot(record: VolumeBackup): string | undefined {

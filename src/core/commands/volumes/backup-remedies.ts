@@ -3,16 +3,20 @@
 // repeat the backup. Pure.
 
 import { missingBackupSecrets } from "../../facts/backup-settings-errors.ts";
-import { addRepositoryNodeRemedy, backupFailureCauseOf } from "../../facts/volume-backups.ts";
+import {
+  addRepositoryNodeRemedy,
+  backupFailureCauseOf,
+  backupRecordOf,
+  repositoryOf,
+  ownsRepository,
+} from "../../facts/volume-backups.ts";
 import { parseRepository } from "../../model/backup-repository.ts";
 import type { Volume } from "../../model/records.ts";
 import { quoteWord } from "../../model/shell-word.ts";
 import type { BackupFailureText, RestoreRequest, RunFailure } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
-import { ownsRepository } from "./backup-ownership.ts";
 import { mayBeOtherStacksBackups } from "./earlier-backups-advice.ts";
 import { repositoryCheckFailure } from "./repository-checks.ts";
-import { backupRecordOf, repositoryOf } from "./volume-backups.ts";
 
 export function obstacleRemedy(state: State, volume: Volume): string | undefined {
   const [secret] = missingBackupSecrets(state, volume);

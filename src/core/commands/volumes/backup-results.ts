@@ -8,6 +8,9 @@ import {
   indicatesRepositoryDamage,
   lastBackupWarnings,
   PREVIOUS_DATA_WARNING,
+  backupRecordOf,
+  repositoryOf,
+  ownsRepository,
 } from "../../facts/volume-backups.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
@@ -27,11 +30,11 @@ import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { FOREIGN_SNAPSHOT_MESSAGE } from "../../protocol/backup-calls.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { releaseBackupRepositories, ownsRepository } from "./backup-ownership.ts";
+import { releaseBackupRepositories } from "./backup-ownership.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { putPin } from "./node-data.ts";
 import { importVolume } from "./volume-transfers.ts";
-import { abandonDataOnOtherNodes, backupRecordOf, repositoryOf, type RestoreInput } from "./volume-backups.ts";
+import { abandonDataOnOtherNodes, type RestoreInput } from "./volume-backups.ts";
 
 /** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;

@@ -7,14 +7,11 @@ import { DavitError } from "../../model/errors.ts";
 import type { Volume } from "../../model/records.ts";
 import type { SecretValue } from "../../model/secret.ts";
 import type { State } from "../../model/world.ts";
-import { SSH_KEY_VARIABLE, type VolumeBackup } from "../../model/volume-backup.ts";
+import { SSH_KEY_VARIABLE, type VolumeBackup, PASSWORD_SECRET } from "../../model/volume-backup.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { hasBackupsEncryptedWith } from "../secret-users.ts";
 import { findSecretByName, storeSecret } from "../stacks/stack-secrets.ts";
-
-/** The name of the secret that holds the generated repository password. */
-export const PASSWORD_SECRET = "volume_backup_password";
 
 /**
  * Stores the generated password unless one exists. Throws `not_found` if the secret was deleted although backups are

@@ -3,12 +3,11 @@
 
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
+import { VOLUME_NAME } from "../../model/mounts.ts";
 import type { Volume } from "../../model/records.ts";
-import type { BackupSource } from "../../model/volume-backup.ts";
+import { type BackupSource, PASSWORD_SECRET } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
-import { VOLUME_NAME } from "../checks/check-spec.ts";
 import { VARIABLE_NAME_PATTERN } from "../checks/check-backups.ts";
-import { PASSWORD_SECRET } from "./backup-secrets.ts";
 
 /** The settings of a backup source that the user has specified. */
 export type BackupSourceInput = Partial<BackupSource>;

@@ -4,7 +4,7 @@
 
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { hasOnlyStaleOrReplicaData } from "../../facts/volume-replicas.ts";
-import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
+import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
@@ -16,7 +16,7 @@ import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volu
 import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { backupRecordOf, withLastUsedBackupSettings, repositoryOf } from "./volume-backups.ts";
+import { withLastUsedBackupSettings } from "./volume-backups.ts";
 import { mustWaitForTransfer } from "./transfer-stages.ts";
 import { volumeEvent } from "./backup-results.ts";
 

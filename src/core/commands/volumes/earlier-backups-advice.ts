@@ -1,7 +1,7 @@
 // Keeps davit from advising an admin to hand another stack's backups to a confined token. A repository finds backups by
 // the volume's name only, and a name such as `shop_a_data` fits both the stack `shop` and a removed `shop_a`. Pure.
 
-import { fitsOneStack, grantsOf } from "../../confinement/stack-scope.ts";
+import { fitsOneStack, grantsOf } from "../../grants/stack-scope.ts";
 import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
 import { isLegacyEarlierBackupsMessage } from "../../facts/legacy-texts.ts";
 import { isGranted } from "../../model/grants.ts";

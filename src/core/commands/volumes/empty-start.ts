@@ -8,7 +8,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { isMountedByGlobalService, mountsVolume } from "./volume-users.ts";
+import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
 
 /** The node, and the volumes whose old copies on that node must be replaced by empty volumes. */
 export type EmptyStart = { readonly nodeId: NodeId; readonly volumesWithOldCopy: readonly Volume[] };

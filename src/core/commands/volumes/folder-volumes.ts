@@ -1,13 +1,13 @@
 // Maps bind-mounted folders next to the Compose file to volumes. The first deployment creates the volumes and stores
 // which volume belongs to which folder, so later deployments from any machine use the same data. Pure.
 
+import { usedConfigIds } from "../../facts/used-configs.ts";
 import { DavitError } from "../../model/errors.ts";
 import { unusedVolumeName } from "../../model/folder-volume.ts";
 import type { Volume } from "../../model/records.ts";
 import type { Mount } from "../../model/mounts.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { usedConfigIds } from "../../assignments/assignments.ts";
 
 /**
  * Assigns each folder its existing volume, or a new volume with an unused name. `isDevice` means that the Compose file

@@ -2,16 +2,15 @@
 // later volume with the same name gets that data only on the same node, so placement prefers that node. On any other
 // node the volume starts empty. So davit also warns when the user deploys or scales the service. Pure.
 
-import { clusterOf } from "../../facts/nodes.ts";
+import { clusterOf, nodeName, isNodeAway } from "../../facts/nodes.ts";
 import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
-import { type ServiceSpec, type VolumeSpec, isNodeLocalVolume } from "../../model/service-spec.ts";
+import { type ServiceSpec, isNodeLocalVolume } from "../../model/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
-import { type Inventories, isMissingOnNode } from "../../volume-history/inventory.ts";
-import { nodeName, volumeExists, isNodeAway } from "./volume-deletions.ts";
+import { type Inventories, isMissingOnNode } from "../../volumes/inventory.ts";
 import { hasRecordedData } from "../../facts/blocked-volumes.ts";
-import { keptDataOf } from "../../facts/removed-volumes.ts";
+import { keptDataOf, volumeExists, hasDriverSettings } from "../../facts/removed-volumes.ts";
 
 /** `state` must be the state from before the volumes were removed. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
@@ -36,11 +35,6 @@ export function recordRemovedVolumesWithData(state: State, volumes: readonly Vol
   const cluster = clusterOf(state);
   const others = (cluster.removedVolumesWithData ?? []).filter(({ name }) => !added.some((kept) => kept.name === name));
   return [{ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData: [...others, ...added] } }];
-}
-
-/** Whether the volume has a non-local driver or driver options, for example to mount a host folder or a file server. */
-export function hasDriverSettings({ driver, driverOpts }: Pick<VolumeSpec, "driver" | "driverOpts">): boolean {
-  return driver !== "local" || Object.keys(driverOpts).length > 0;
 }
 
 /** Returns the removed volumes whose data may still exist, until a new volume of that name has got its node. */

@@ -3,7 +3,7 @@
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
 import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
-import { isLost } from "../../facts/nodes.ts";
+import { isLost, nodeName } from "../../facts/nodes.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
 import { checkNotBlocked, volumeBlockReason } from "../../facts/blocked-volumes.ts";
@@ -23,15 +23,14 @@ import type { VolumePin } from "../../model/volume-pin.ts";
 import type { VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { unfinishedSyncAdvice } from "../../problems/data-advice.ts";
+import { unfinishedSyncAdvice } from "../../volumes/data-advice.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { isLastBackupGone } from "./backup-presence.ts";
 import { ChangeSet } from "../change-set.ts";
 import { endRestore } from "./end-restores.ts";
 import { putPin, repin, withDataGivenUp } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { nodeName } from "./volume-deletions.ts";
-import { mountedTogether } from "./volume-users.ts";
+import { mountedTogether } from "../../facts/volume-users.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
 
 /**

@@ -4,16 +4,14 @@
 
 import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
-import { NO_REPOSITORY_PATTERN } from "../../facts/volume-backups.ts";
+import { NO_REPOSITORY_PATTERN, backupRecordOf, ownsRepository } from "../../facts/volume-backups.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { findSecretByName } from "../stacks/stack-secrets.ts";
-import { ownsRepository } from "./backup-ownership.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
-import { backupRecordOf } from "./volume-backups.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { volumeEvent } from "./backup-results.ts";
 

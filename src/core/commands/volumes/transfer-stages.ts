@@ -2,13 +2,10 @@
 // is an import. The flag `isLocked` keeps the volumes' services stopped. `VolumeTransferController` copies the data.
 // A volume's pin is the record of which nodes hold its data. Pure.
 
+import { nodeName } from "../../facts/nodes.ts";
+import { volumeExists } from "../../facts/removed-volumes.ts";
 import { movedFromNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
-import {
-  jobsDelayingTransfer,
-  tasksUsingTransfer,
-  transferOf,
-  upgradeWaitReason,
-} from "../../facts/volume-transfers.ts";
+import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../facts/volume-transfers.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import { nextLineage } from "../../model/data-history.ts";
@@ -18,16 +15,16 @@ import type { VolumePin } from "../../model/volume-pin.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
+import { upgradeWaitReason } from "../../protocol/volume-operations.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
 import { addUnfinishedMove } from "./unfinished-moves.ts";
-import { isMountedByGlobalService } from "./volume-users.ts";
+import { isMountedByGlobalService } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { backupChangesAfterTransfer } from "./backup-ownership.ts";
 import { putPin, repin } from "./node-data.ts";
 import { switchData } from "./volumes.ts";
-import { nodeName, volumeExists } from "./volume-deletions.ts";
-import { volumesToSwitch } from "./volume-groups.ts";
+import { volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 
 export type WorldOf = (state: State) => World;

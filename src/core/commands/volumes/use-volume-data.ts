@@ -5,7 +5,7 @@ import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
-import { clusterOf } from "../../facts/nodes.ts";
+import { clusterOf, nodeName } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
@@ -17,10 +17,10 @@ import { type Command, type CommandContext, type CommandOutcome, unchanged } fro
 import { findByNameOrId } from "../resolve.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { cancelDeletionOn, checkNoPendingDeletion, nodeName } from "./volume-deletions.ts";
-import { sameMomentOf, volumesToSwitch } from "./volume-groups.ts";
+import { cancelDeletionOn, checkNoPendingDeletion } from "./volume-deletions.ts";
+import { sameMomentOf, volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { putNewImport } from "./volume-transfers.ts";
-import { isMountedOnlyGlobally, mountsVolume } from "./volume-users.ts";
+import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volume-users.ts";
 import { switchData } from "./volumes.ts";
 
 export type UseVolumeDataInput = {

@@ -2,6 +2,7 @@
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { backupRecordOf, repositoryOf } from "../../facts/volume-backups.ts";
 import {
   checkDeletesOnlyCurrentData,
   checkNoOtherData,
@@ -11,7 +12,7 @@ import { checkNotPaused, restoreInProgressHint, transferOf } from "../../facts/v
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
-import type { NodeId, VolumeId } from "../../model/ids.ts";
+import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
 import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
@@ -268,19 +269,6 @@ function requestRun(
   const record: VolumeBackup = { ...before, run: { ...request, ...run } };
   changeSet.addChange({ op: "put", kind: "volumeBackup", record });
   return changeSet.finish(volume);
-}
-
-/** Returns the backup record of a volume, or an empty one if none is stored. */
-export function backupRecordOf(state: State, id: VolumeId): VolumeBackup {
-  return state.volumeBackup.get(id) ?? { id };
-}
-
-/** Returns the volume's backup repository as the user wrote it. */
-export function repositoryOf(
-  { backup }: Pick<Volume, "backup">,
-  record: Pick<VolumeBackup, "repository"> | undefined,
-): string | undefined {
-  return backup?.repository ?? record?.repository;
 }
 
 /**

@@ -2,7 +2,8 @@
 // Deletions that are not possible now are retried later. A volume's pin is the record of which nodes have its data. An
 // old (stale) copy is data on a node that is no longer the volume's current data. Pure.
 
-import { clusterOf } from "../../facts/nodes.ts";
+import { clusterOf, isNodeAway, nodeName } from "../../facts/nodes.ts";
+import { volumeExists } from "../../facts/removed-volumes.ts";
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -10,15 +11,11 @@ import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-lefto
 import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State, World } from "../../model/world.ts";
+import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../protocol/agent-features.ts";
 import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { mayHaveDataOf } from "./volume-users.ts";
-
-/**
- * The first protocol version in which agents can run commands on their host. These commands are needed to delete data.
- */
-export const FIRST_PROTOCOL_WITH_HOST_COMMANDS = 2;
+import { mayHaveDataOf } from "../../facts/volume-users.ts";
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];
@@ -58,10 +55,6 @@ export function describeDeletion({ driverOpts: { device } }: Volume, nodeNames: 
 
 function isNodeRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
-}
-
-export function isNodeAway(state: State, id: NodeId): boolean {
-  return !state.node.has(id) || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
 }
 
 /** For replaced data, returns the volume that it belonged to, unless that volume's data is already unavailable. */
@@ -238,10 +231,6 @@ export function recordDeletionFailure(
 /** Describes the deleted data for an event. If the volume still exists, only stale data is deleted. */
 function describeData(state: State, name: string): string {
   return volumeExists(state, name) ? `old data of volume ${name}` : `data of removed volume ${name}`;
-}
-
-export function volumeExists(state: State, name: string): boolean {
-  return [...state.volume.values()].some((volume) => volume.name === name);
 }
 
 /**
@@ -459,12 +448,4 @@ export function cancelDeletionOn(
   if (deletion === undefined) return [];
   if (isConnected && !isUsedByTask(state, volume, nodeId)) checkNoPendingDeletion(state, volume, nodeId, errorPrefix);
   return removeNodeFromDeletion(deletion, nodeId);
-}
-
-/** A removed node is called "former n1" once another node has its name, so that their data cannot be confused. */
-export function nodeName(state: State, id: NodeId): string {
-  const node = state.node.get(id);
-  if (node !== undefined) return node.name;
-  const name = state.removedNode.get(id)?.name ?? id;
-  return [...state.node.values()].some((other) => other.name === name) ? `former ${name}` : name;
 }

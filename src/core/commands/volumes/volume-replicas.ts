@@ -3,6 +3,7 @@
 // swapping it into place. `VolumeReplicaController` executes the steps, and `promoteVolumeReplica` handles failover.
 // Pure.
 
+import { specOf } from "../../facts/current-version.ts";
 import { isLost } from "../../facts/nodes.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
@@ -22,16 +23,15 @@ import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
-import { mayRunOn } from "../../place/node-constraints.ts";
+import { mayRunOn } from "../../facts/node-constraints.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
+import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../protocol/agent-features.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { specOf } from "../versions.ts";
-import { mountsVolume } from "./volume-users.ts";
+import { mountsVolume } from "../../facts/volume-users.ts";
 import { putPin } from "./node-data.ts";
-import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "./volume-deletions.ts";
 import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
-import { volumeGroupOf } from "./volume-groups.ts";
+import { volumeGroupOf } from "../../volumes/volume-groups.ts";
 
 /**
  * Returns the changes that make the replica records match the volumes' replica settings (`copy`). Template volumes are

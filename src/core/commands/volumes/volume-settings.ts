@@ -7,7 +7,7 @@ import type { Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { Unindexed } from "../change-set.ts";
-import { stacksMounting } from "./volume-users.ts";
+import { stacksMounting } from "../../facts/volume-users.ts";
 
 type Settings = {
   readonly labels: VolumeSpec["labels"];

@@ -2,6 +2,7 @@
 // user. A transfer is a stored record, so it survives a coordinator restart. A transfer without `from` is an import.
 // transfer-stages.ts has the steps that follow. A volume's pin is the record of which nodes hold its data. Pure.
 
+import { nodeName } from "../../facts/nodes.ts";
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
 import { OLD_COPY_REASON, staleDataNodesOf } from "../../facts/volume-replicas.ts";
@@ -18,16 +19,19 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
+import {
+  FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+  FIRST_PROTOCOL_WITH_HOST_COMMANDS,
+} from "../../protocol/agent-features.ts";
 import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
-import { isMountedByGlobalService, mountsVolume } from "./volume-users.ts";
+import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { checkNoPendingDeletion, nodeName, FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "./volume-deletions.ts";
+import { checkNoPendingDeletion } from "./volume-deletions.ts";
 import { cancelTransfer, endMoveAndKeepData, transferEvent, type WorldOf } from "./transfer-stages.ts";
-import { volumeGroupOf } from "./volume-groups.ts";
+import { volumeGroupOf } from "../../volumes/volume-groups.ts";
 
 export type MoveInput = {
   readonly ref: string;

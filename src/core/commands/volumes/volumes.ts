@@ -21,7 +21,7 @@ import {
   isSharedWithGlobalService,
   mountsVolume,
   servicesWithOldTasksUsing,
-} from "./volume-users.ts";
+} from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { clearBackupRefusal, releaseBackupRepositories } from "./backup-ownership.ts";
 import { endRestore } from "./end-restores.ts";

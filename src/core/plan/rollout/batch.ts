@@ -10,25 +10,10 @@ import type { PlanBuilder } from "../plan-builder.ts";
 import { isReadyToStart, mayBePrepared, mayBeRunning } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 import { reasonToWait } from "../slots.ts";
-import { needsStopFirst } from "../stop-first.ts";
+import { needsStopFirst } from "../../facts/stop-first.ts";
 import { outdatedSlotsOfCurrentSite } from "./by-site.ts";
 import { resizableTask, resizeInPlace } from "./resize.ts";
-
-/** The slots of a rollout, grouped by progress. */
-export type SlotProgress = {
-  /** Slots that have a healthy task of the current template and no task of another template. */
-  readonly done: readonly Slot[];
-  /** Slots whose task of the current template failed. The rollout does not wait for them. */
-  readonly failed: readonly Slot[];
-  /** How many of the failed slots failed in this rollout, within the allowed failure ratio. */
-  readonly toleratedFailures: number;
-  /** Slots that have only tasks of an older template, or whose last task had an older template. */
-  readonly outdated: readonly Slot[];
-  /** Slots whose old task runs while its replacement is prepared. */
-  readonly preparing: readonly Slot[];
-  /** Slots that are being updated. */
-  readonly updating: readonly Slot[];
-};
+import type { SlotProgress } from "./task-sets.ts";
 
 /**
  * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If

@@ -4,7 +4,7 @@
 import { MAIN_SITE } from "../../facts/sites.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import { type EvaluatedTask, isHealthyOrCompleted, type Slot } from "../service-snapshot.ts";
-import type { SlotProgress } from "./batch.ts";
+import type { SlotProgress } from "./task-sets.ts";
 
 /** Long enough for a reboot of a device or its router. */
 export const SHORT_OUTAGE_MS = 120_000;

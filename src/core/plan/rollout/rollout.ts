@@ -6,7 +6,7 @@ import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
-import { planBatch, makeRoomForNewTasks, type SlotProgress, slotProgress } from "./batch.ts";
+import { planBatch, makeRoomForNewTasks, slotProgress } from "./batch.ts";
 import { offlineNodesWithOldTasks, withOutdatedEdgeNodes } from "./by-site.ts";
 import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
 import {
@@ -17,7 +17,7 @@ import {
   recordProgress,
 } from "./failures.ts";
 import { requiredPortsField } from "./required-ports.ts";
-import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
+import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
 const REACHED_LATE = "the update reached edge nodes after they came back";

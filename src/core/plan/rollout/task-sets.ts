@@ -11,6 +11,22 @@ import type { PlanBuilder } from "../plan-builder.ts";
 import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planSlot } from "../slots.ts";
 
+/** The slots of a rollout, grouped by progress. */
+export type SlotProgress = {
+  /** Slots that have a healthy task of the current template and no task of another template. */
+  readonly done: readonly Slot[];
+  /** Slots whose task of the current template failed. The rollout does not wait for them. */
+  readonly failed: readonly Slot[];
+  /** How many of the failed slots failed in this rollout, within the allowed failure ratio. */
+  readonly toleratedFailures: number;
+  /** Slots that have only tasks of an older template, or whose last task had an older template. */
+  readonly outdated: readonly Slot[];
+  /** Slots whose old task runs while its replacement is prepared. */
+  readonly preparing: readonly Slot[];
+  /** Slots that are being updated. */
+  readonly updating: readonly Slot[];
+};
+
 export type TaskSets = {
   /** Every slot, with only its old tasks. */
   readonly oldSlots: readonly Slot[];

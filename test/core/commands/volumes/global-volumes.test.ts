@@ -18,7 +18,7 @@ import { applyChanges, copyState, RECORD_KINDS, type State } from "../../../../s
 import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
 import { volumeBlockReason } from "../../../../src/core/facts/blocked-volumes.ts";
 import { blockVolumesUntilReported } from "../../../../src/core/restore/block-volumes.ts";
-import { type Inventory, withoutRecreatedVolumes } from "../../../../src/core/volume-history/inventory.ts";
+import { type Inventory, withoutRecreatedVolumes } from "../../../../src/core/volumes/inventory.ts";
 import { reconcileInventories } from "../../../../src/core/volume-history/reconcile-inventories.ts";
 import { VolumeNode } from "../../../fakes/volume-node.ts";
 import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";

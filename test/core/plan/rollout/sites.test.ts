@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { placementWarnings } from "../../../../src/core/commands/checks/placement-warnings.ts";
 import { asId } from "../../../../src/core/model/ids.ts";
-import { parseConstraint } from "../../../../src/core/place/constraint.ts";
+import { parseConstraint } from "../../../../src/core/facts/constraint.ts";
 import { SHORT_OUTAGE_MS } from "../../../../src/core/plan/rollout/by-site.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { ON_SSD } from "./rollout-fixtures.ts";

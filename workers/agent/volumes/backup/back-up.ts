@@ -9,10 +9,10 @@ import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.t
 import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
+import type { SnapshotResult } from "../../../../src/core/model/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
   type SnapshotRequest,
-  type SnapshotResult,
   VOLUME_ID_PATTERN_PREFIX,
 } from "../../../../src/core/protocol/backup-calls.ts";
 import { describeFileError, type FileError, parseFileError } from "../../../../src/core/protocol/restic-errors.ts";

@@ -7,7 +7,18 @@ import { fullPath, ignoreMissingFile } from "../backup/walk.ts";
 import { runProgramOrThrow } from "../program.ts";
 import { recordSplitter } from "../transfer/listing.ts";
 import { checkSpace } from "../transfer/volume-access.ts";
-import type { DataComparison } from "./volume-disk.ts";
+
+/** Counts the regular files of a volume's data, and how many would be lost if other data replaced the volume's data. */
+export type DataComparison = {
+  readonly files: number;
+  readonly bytes: number;
+  /** The files whose path the other data lacks. */
+  readonly removedFiles: number;
+  /** The size of the removed files, plus the bytes by which the remaining files would shrink. */
+  readonly removedBytes: number;
+  /** The files that keep their size and modification time. */
+  readonly unchangedFiles: number;
+};
 
 /** A regular file of the previous folder, and the regular file with the same path in the next folder, if there is one. */
 type FilePair = { readonly path: string; readonly previous: Stats; readonly next: Stats | undefined };

@@ -16,8 +16,9 @@ import {
 } from "../../../../src/core/model/data-history.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/protocol/volume-store-calls.ts";
+import type { DataComparison } from "./compare-folders.ts";
 import type { VolumeData } from "./history-files.ts";
-import type { DataComparison, DataFolder } from "./volume-disk.ts";
+import type { DataFolder } from "./volume-disk.ts";
 
 /**
  * davit keeps the previous replica when a volume loses most of its data. Without a limit, a volume that is emptied

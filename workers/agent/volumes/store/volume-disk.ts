@@ -8,6 +8,7 @@ import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
 import { syncDirectory } from "../../state/write-folder.ts";
 import { walk } from "../backup/walk.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
+import type { DataComparison } from "./compare-folders.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */
 const TRASH_FOLDER = "davit-old";
@@ -19,18 +20,6 @@ export type DataFolder = {
   readonly inode: string;
   readonly isEmpty: boolean;
   readonly modifiedAtMs: number;
-};
-
-/** Counts the regular files of a volume's data, and how many would be lost if other data replaced the volume's data. */
-export type DataComparison = {
-  readonly files: number;
-  readonly bytes: number;
-  /** The files whose path the other data lacks. */
-  readonly removedFiles: number;
-  /** The size of the removed files, plus the bytes by which the remaining files would shrink. */
-  readonly removedBytes: number;
-  /** The files that keep their size and modification time. */
-  readonly unchangedFiles: number;
 };
 
 /** Every change is atomic, and on disk when it resolves. */

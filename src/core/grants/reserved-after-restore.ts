@@ -2,7 +2,7 @@
 // look free in the restored state. If a confined token of another stack took one, it would get their requests, or keep
 // their stack from being deployed again. Pure.
 
-import { itemsMissingAfterRestore } from "../commands/restore.ts";
+import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import { canonicalJson } from "../model/canonical.ts";
 import type { MissingItem, ServiceUses } from "../model/restore.ts";
 import type { State } from "../model/world.ts";

@@ -1,12 +1,12 @@
 // Finds the services that mount a volume. Pure.
 
-import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
-import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
-import type { Node, Service, Task, Volume } from "../../model/records.ts";
-import { asksForNode } from "../../place/node-constraints.ts";
-import { canMountTogether, perReplicaVolumesOf, templateMounts } from "../../facts/per-replica-volumes.ts";
-import type { State } from "../../model/world.ts";
-import { specOf } from "../versions.ts";
+import { specOf } from "./current-version.ts";
+import { isGlobalService, isMountedByTyingService } from "./tied-nodes.ts";
+import { volumeReplicaOf } from "./volume-replicas.ts";
+import type { Node, Service, Task, Volume } from "../model/records.ts";
+import { asksForNode } from "./node-constraints.ts";
+import { canMountTogether, perReplicaVolumesOf, templateMounts } from "./per-replica-volumes.ts";
+import type { State } from "../model/world.ts";
 
 /**
  * True if the service's current version mounts the volume. A per-replica volume is normally mounted by the name of its

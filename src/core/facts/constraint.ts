@@ -4,7 +4,7 @@
 // the value's length. Pure.
 
 import { NODE_ROLES } from "../../contract/constants.ts";
-import { MAIN_SITE, siteOf } from "../facts/sites.ts";
+import { MAIN_SITE, siteOf } from "./sites.ts";
 import { ownValue } from "../model/own-value.ts";
 import { assertNever } from "../model/invariant.ts";
 import { closestMatch } from "../model/closest-match.ts";

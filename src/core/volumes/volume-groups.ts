@@ -1,15 +1,15 @@
 // Finds the volumes that must change their node together, because a task needs all of its volumes on one node. A
 // volume's pin is the record of which nodes hold its data. Pure.
 
-import { sidecarsByMainId } from "../../facts/sidecars.ts";
-import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
-import { canMountTogether } from "../../facts/per-replica-volumes.ts";
-import type { NodeId } from "../../model/ids.ts";
-import type { Service, Volume } from "../../model/records.ts";
-import { isJobMode } from "../../model/service-spec.ts";
-import type { State } from "../../model/world.ts";
-import { findSameMoment, type SameMoment } from "../../volumes/same-moment.ts";
-import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
+import { sidecarsByMainId } from "../facts/sidecars.ts";
+import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
+import { canMountTogether } from "../facts/per-replica-volumes.ts";
+import type { NodeId } from "../model/ids.ts";
+import type { Service, Volume } from "../model/records.ts";
+import { isJobMode } from "../model/service-spec.ts";
+import type { State } from "../model/world.ts";
+import { findSameMoment, type SameMoment } from "./same-moment.ts";
+import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "../facts/volume-users.ts";
 
 /**
  * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. Considers

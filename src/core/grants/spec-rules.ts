@@ -3,12 +3,11 @@
 // permission from an admin). The rules for container settings are in container-rules.ts. Pure.
 
 import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
+import { hasDriverSettings } from "../facts/removed-volumes.ts";
 import { parseRepository, S3_KEY_VARIABLES } from "../model/backup-repository.ts";
-import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
-import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
-import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
 import { CRYPT_HASH, hostNameError, type IngressSpec } from "../model/ingress.ts";
+import { VOLUME_NAME } from "../model/mounts.ts";
 import type { Network, Volume } from "../model/records.ts";
 import type {
   Affinity,
@@ -25,6 +24,7 @@ import type {
   VolumeSpec,
 } from "../model/service-spec.ts";
 import type { UpdatePolicy } from "../model/update-policy.ts";
+import { PASSWORD_SECRET } from "../model/volume-backup.ts";
 import { containerRule, labelRule, own, reservedDnsNameRule } from "./container-rules.ts";
 import type { NamedKind, StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";

@@ -5,7 +5,7 @@
 import type { VolumeView } from "../../contract/volumes.ts";
 import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
-import { commandToBringBack } from "../volumes/same-moment.ts";
+import { commandToBringBack } from "./same-moment.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */
 export type AgeMsOf = (time: string) => number;

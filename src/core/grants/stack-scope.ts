@@ -4,8 +4,7 @@
 // A confined token (an API token restricted to certain stacks) may use only a stack's own objects, unless an admin has
 // given the stack a grant (a permission) for another object. Pure.
 
-import { itemsMissingAfterRestore, missingImages } from "../commands/restore.ts";
-import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
+import { itemsMissingAfterRestore, missingImages } from "../facts/missing-items.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import type { StackGrants } from "../model/grants.ts";
 import { normalizeImageName, splitDigest } from "../model/image.ts";
@@ -14,6 +13,7 @@ import { namedConfigsOf } from "../model/named-config.ts";
 import type { Cluster } from "../model/records.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
+import { PASSWORD_SECRET } from "../model/volume-backup.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { type Reserved, reservedForOthers } from "./reserved-after-restore.ts";
 import { withoutOneOffSuffix } from "../model/one-off-name.ts";

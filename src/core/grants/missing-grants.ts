@@ -2,16 +2,15 @@
 // something outside the stack, such as a host port. The stack is checked as a whole, because its services share
 // volumes, secrets and networks: whoever can change one service can affect the others. Pure.
 
-import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
-import type { SecretSettings } from "../commands/command.ts";
-import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
-import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
 import { confinedPatternsOf, mayBeTokenVersion } from "../facts/confined-stacks.ts";
 import { templateMounts } from "../facts/per-replica-volumes.ts";
 import { runsBothVersions } from "../facts/rollouts.ts";
 import { hasTerminated } from "../facts/tasks.ts";
+import { backupRecordOf, repositoryOf, ownsRepository } from "../facts/volume-backups.ts";
 import { countsInOldTasks, grantOf, isGranted } from "../model/grants.ts";
+import { VOLUME_NAME } from "../model/mounts.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
+import type { SecretSettings } from "../model/secret.ts";
 import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";

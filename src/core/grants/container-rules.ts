@@ -2,10 +2,10 @@
 // allowed if it affects only the container itself, or only restricts the container. Any other setting is refused, or
 // needs a grant, which is a permission that an admin gives to the stack. Pure.
 
-import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import { isServerlessFunction, stopTimeoutMs } from "../model/function.ts";
 import { grantOf } from "../model/grants.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
+import { VOLUME_NAME } from "../model/mounts.ts";
 import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
 import type { NamedKind, StackScope } from "./stack-scope.ts";

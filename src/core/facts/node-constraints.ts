@@ -1,7 +1,7 @@
 // Decides whether a service's constraints allow a node. An edge node may be stolen or cut off, so it runs only services
 // that ask for it: every other service has the implicit constraint `node.edge == false`. Pure.
 
-import { isEdgeNode } from "../facts/sites.ts";
+import { isEdgeNode } from "./sites.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
 import type { Constraint, TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";

@@ -1,0 +1,30 @@
+// Gives commands what they cannot have as pure functions: the time, new IDs and hashes.
+
+import type { CommandContext } from "../core/commands/command.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom } from "../core/model/ids.ts";
+import type { NextRunTime } from "../core/model/job.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { Hasher } from "../ports/hasher.ts";
+import type { Random } from "../ports/random.ts";
+
+export type ContextSources = {
+  /** True if DNS records can be set for ACME challenges. */
+  readonly hasDnsHook: boolean;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly hasher: Hasher;
+  readonly nextRunTime: NextRunTime;
+};
+
+/** Returns a factory for the context that each command receives in addition to the state. */
+export function commandContextFactory(input: ContextSources): () => CommandContext {
+  const { clock, random, hasher, nextRunTime, hasDnsHook } = input;
+  return () => ({
+    nowMs: clock.nowMs(),
+    newId: idSourceFrom(idFromBytes(random.bytes(ID_BYTES))),
+    hash: (text) => hasher.hash(text),
+    hashBytes: (bytes) => hasher.hashBytes(bytes),
+    nextRunTime,
+    hasDnsHook,
+  });
+}
