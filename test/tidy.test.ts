@@ -1,6 +1,5 @@
 // Checks the repository's conventions: import rules, style, test titles, the fault table, paths in documents and
-// dependencies. Each import rule is tested with a planted violation, which the checks in test/tidy must catch. If
-// oxlint also enforces the rule, it must catch the violation too, in a temporary folder.
+// dependencies. Each rule is tested with a planted violation, which the checks in test/tidy or oxlint must catch.
 
 import { spawnSync } from "node:child_process";
 import {
@@ -21,7 +20,7 @@ import { isDocument, missingPaths } from "./tidy/doc-paths.ts";
 import { isCode, ROOT, sources } from "./tidy/sources.ts";
 import { styleFaults } from "./tidy/style.ts";
 import { faultRows, faultTableFaults, titleFault, titlesIn } from "./tidy/titles.ts";
-import { IMPORT_RULES, violations } from "./tidy/import-rules.ts";
+import { IMPORT_RULES, violations, CORE_LAYERS, importCycles } from "./tidy/import-rules.ts";
 
 const HEADER = "// A planted file.\n";
 const code = sources(isCode);
@@ -54,6 +53,43 @@ describe("import rules", () => {
   test.each(forbidden)("a forbidden import from %s to %s is reported", (module, other) => {
     const path = plantedIn(module);
     expect(violations({ path, text: HEADER + importOf(path, other) })).toHaveLength(1);
+  });
+
+  test.each([
+    ["facts", "commands", 1],
+    ["place", "confinement", 1],
+    ["plan/rollout", "commands/volumes", 1],
+    ["routes", "assignments", 1],
+    ["commands", "unlisted", 1],
+    ["unlisted", "facts", 1],
+    ["commands", "facts", 0],
+    ["commands/stacks", "commands", 0],
+  ])("a folder of the core may import only itself and lower layers: %s imports %s", (from, to, count) => {
+    const path = plantedIn(`core/${from}`);
+    expect(violations({ path, text: HEADER + importOf(path, `core/${to}`) })).toHaveLength(count);
+  });
+
+  test("every folder of the core is in exactly one layer", () => {
+    const folders = code.filter(({ path }) => path.startsWith("src/core/")).map(({ path }) => path.split("/")[2]);
+    expect(CORE_LAYERS.flat().toSorted()).toEqual([...new Set(folders)].toSorted());
+  });
+
+  test("no source files import each other in a cycle", () => {
+    expect(importCycles(code)).toEqual([]);
+  });
+
+  test.each([
+    'import { a } from "./a.ts";',
+    'import type { A } from "./a.ts";',
+    'export * from "../api/a.ts";',
+    'const a = await import("./a.ts");',
+  ])("the import check reports a cycle that is closed by %s", (text) => {
+    const files = [
+      { path: "src/api/a.ts", text: 'import { b } from "./b.ts";' },
+      { path: "src/api/b.ts", text: 'import { c } from "./c.ts";' },
+      { path: "src/api/c.ts", text },
+    ];
+    expect(importCycles(files)).toEqual(["src/api/a.ts -> src/api/b.ts -> src/api/c.ts -> src/api/a.ts"]);
   });
 
   test("the import check reports a package import in src/core", () => {
@@ -94,12 +130,6 @@ describe("import rules", () => {
 
 /** Violations planted for oxlint, each with its file and the rule that must report it. */
 const PLANTED: readonly (readonly [what: string, path: string, text: string, rule: string])[] = [
-  [
-    "a package in core",
-    "src/core/a.ts",
-    'import { z } from "zod";\nexport const a = z;\n',
-    "eslint(no-restricted-imports)",
-  ],
   ["a clock in core", "src/core/b.ts", "export const b = (): number => Date.now();\n", "eslint(no-restricted-globals)"],
   [
     "a floating promise",
@@ -127,18 +157,6 @@ const PLANTED: readonly (readonly [what: string, path: string, text: string, rul
     `export function h(): number {\n  let sum = 0;\n${"  sum += 1;\n".repeat(60)}  return sum;\n}\n`,
     "eslint(max-lines-per-function)",
   ],
-  [
-    "a cycle of imports",
-    "src/api/one.ts",
-    'import { two } from "./two.ts";\nexport const one = (): unknown => two;\n',
-    "import(no-cycle)",
-  ],
-  [
-    "the other half of a cycle",
-    "src/api/two.ts",
-    'import { one } from "./one.ts";\nexport const two = (): unknown => one;\n',
-    "import(no-cycle)",
-  ],
 ];
 
 describe("oxlint", () => {
@@ -148,15 +166,9 @@ describe("oxlint", () => {
    * than the linting.
    */
   let found: readonly string[] = [];
-  const imports: Record<string, string> = {};
 
   beforeAll(() => {
-    for (const [module, other] of forbidden) {
-      if (other === "main" || isEnforcedByTidyOnly(module, other)) continue;
-      const path = plantedIn(module).replace("planted", `planted-${other.replaceAll("/", "-")}`);
-      imports[path] = importOf(path, other);
-    }
-    found = lint({ ...imports, ...Object.fromEntries(PLANTED.map(([, path, text]) => [path, text])) });
+    found = lint(Object.fromEntries(PLANTED.map(([, path, text]) => [path, text])));
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -183,29 +195,10 @@ describe("oxlint", () => {
     return report.diagnostics.map(({ code: rule = "", filename }) => `${filename} ${rule}`);
   }
 
-  test("oxlint reports a deliberate violation of every import rule that it enforces", () => {
-    expect(Object.keys(imports).length).toBeGreaterThan(50);
-    const missed = Object.keys(imports).filter((path) => !found.includes(`${path} eslint(no-restricted-imports)`));
-    expect(missed).toEqual([]);
-  });
-
   test.each(PLANTED)("oxlint reports a deliberate rule violation: %s", (_, path, _text, rule) => {
     expect(found).toContain(`${path} ${rule}`);
   });
 });
-
-/**
- * Whether an import rule is too fine-grained for oxlint's patterns: it separates modules in one folder, or allows an
- * import only in certain files.
- */
-function isEnforcedByTidyOnly(module: string, other: string): boolean {
-  return (
-    other === "system" ||
-    other === "contract" ||
-    (module === "coordinator" && other.startsWith("workers")) ||
-    (module === "core/model" && other === "core")
-  );
-}
 
 describe("style", () => {
   test("every file follows the repository's style rules", () => {

@@ -1,6 +1,6 @@
 // Defines which module may import which. Imports point only to lower layers, and a module may always import itself. The
 // contract is the lowest layer: every module may import its types, but only the API may import its schemas, because
-// loading them takes longer than running a command.
+// loading them takes longer than running a command. No files import each other in a cycle, not even for types.
 
 import { dirname, join, normalize } from "node:path";
 import type { Source } from "./sources.ts";
@@ -49,6 +49,23 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   main: ["coordinator", "cli", "workers/agent"],
 };
 
+/**
+ * The folders of src/core, from the lowest layer up. A folder may import only the layers before its own. Subfolders
+ * count as part of their folder.
+ */
+export const CORE_LAYERS: readonly (readonly string[])[] = [
+  ["model"],
+  ["facts"],
+  ["grants", "ingress", "lease", "mesh", "pair", "usage"],
+  ["protocol"],
+  ["logs", "place"],
+  ["assignments", "autoscale", "routes", "volumes"],
+  ["plan"],
+  ["commands"],
+  ["confinement", "problems", "volume-history"],
+  ["notifications", "restore"],
+];
+
 /** The only files that may construct adapters. ADAPTERS matches the adapters' paths. */
 const ROOTS = new Set([
   "src/coordinator/main.ts",
@@ -64,8 +81,6 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
 const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|encryption)\.ts$/;
 /** Constants of the contract. Every module may import this file, because it imports nothing itself. */
 const CONSTANTS = "src/contract/constants.ts";
-/** The dashboard may import this file to format sizes and times as the CLI does. */
-const UNITS = "src/cli/render/units.ts";
 /** The SSH client and the agent may import this file, which has no state and needs no construction. */
 const HAS_ROUTE = "src/system/has-route.ts";
 /** The Docker API may import this file to protect its socket as the coordinator does. */
@@ -109,7 +124,7 @@ export function violations({ path, text }: Source): readonly string[] {
 function violationOf(path: string, module: string, allowed: readonly string[], specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return PURE_MODULES.has(module) ? `${module} is pure and uses no package` : undefined;
   const target = normalize(join(dirname(path), specifier));
-  if (COMMON.has(target) || target === CONSTANTS || (module === "dashboard" && target === UNITS)) return undefined;
+  if (COMMON.has(target) || target === CONSTANTS) return undefined;
   if (module === "docker-api" && target === PRIVATE_SOCKET) return undefined;
   if (["ssh", "workers/agent"].includes(module) && target === HAS_ROUTE) return undefined;
   if (path === MANUAL && target.startsWith("docs/")) return undefined;
@@ -121,5 +136,28 @@ function violationOf(path: string, module: string, allowed: readonly string[], s
     return "of auth the agent knows the verifier only";
   if (other === "contract" && module !== other && !allowed.includes(other))
     return "only the API loads schemas: write `import type`, or take values from contract/constants.ts";
+  if (module === "core" && other === "core") return layerViolation(path, target);
   return other === module || allowed.includes(other) ? undefined : `${module} may not know ${other}`;
+}
+
+function layerViolation(path: string, target: string): string | undefined {
+  const [from = "", to = ""] = [path, target].map((file) => file.split("/")[2]);
+  const layerOf = (folder: string): number => CORE_LAYERS.findIndex((layer) => layer.includes(folder));
+  const unknown = [from, to].find((folder) => layerOf(folder) < 0);
+  if (unknown !== undefined) return `core/${unknown} is in no layer (test/tidy/import-rules.ts)`;
+  return from === to || layerOf(to) < layerOf(from) ? undefined : `core/${to} is not below core/${from}`;
+}
+
+/** Returns the cycles among the files of modules, each as a chain of imports. Type and dynamic imports count too. */
+export function importCycles(files: readonly Source[]): readonly string[] {
+  const unvisited = new Map(files.flatMap(({ path, text }) => (moduleOf(path) === undefined ? [] : [[path, text]])));
+  const visit = (path: string, chain: readonly string[]): readonly string[] => {
+    if (chain.includes(path)) return [[...chain.slice(chain.indexOf(path)), path].join(" -> ")];
+    const text = unvisited.get(path) ?? "";
+    unvisited.delete(path);
+    return [...text.matchAll(IMPORT)].flatMap(([, specifier = ""]) =>
+      visit(join(dirname(path), specifier), [...chain, path]),
+    );
+  };
+  return files.flatMap(({ path }) => visit(path, []));
 }
