@@ -26,6 +26,7 @@ import monitoring from "../../../docs/monitoring.md" with { type: "text" };
 import moving from "../../../docs/moving.md" with { type: "text" };
 import network from "../../../docs/network.md" with { type: "text" };
 import notifications from "../../../docs/notifications.md" with { type: "text" };
+import oneAddress from "../../../docs/one-address.md" with { type: "text" };
 import oneWriter from "../../../docs/one-writer.md" with { type: "text" };
 import performance from "../../../docs/performance.md" with { type: "text" };
 import programs from "../../../docs/programs.md" with { type: "text" };
@@ -68,6 +69,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     moving,
     network,
     notifications,
+    "one-address": oneAddress,
     "one-writer": oneWriter,
     performance,
     programs,
