@@ -87,6 +87,7 @@ export const PARTS: readonly Part[] = [
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
   program("demo", "bun scripts/demo.ts --once", { needs: "lab" }),
   lab("standby", "standby", "test/lab/standby/*"),
+  lab("address", "address", "test/lab/address/*"),
   lab("swarm", "swarm", "test/lab/swarm/*"),
   lab("apps", "apps", "test/lab/apps/*"),
   lab("quick-apps", "apps", "test/lab/apps/quick.*"),

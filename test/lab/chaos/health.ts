@@ -6,10 +6,11 @@ import type { ServiceView } from "../../../src/contract/services.ts";
 import type { StandbyView } from "../../../src/contract/standby.ts";
 import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
 import type { TaskView } from "../../../src/contract/tasks.ts";
+import { findHolders, floatingAddress } from "../address/floating-address.ts";
 import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
 import { callApi } from "./api.ts";
 import { within } from "./attempts.ts";
-import { HTTP_SERVICES, request } from "./requests.ts";
+import { HTTP_SERVICES, request, visit } from "./requests.ts";
 import type { HostRoles } from "./schedule.ts";
 
 const JOB = "steady_job";
@@ -23,7 +24,7 @@ function read<Value>(cluster: PairCluster, path: string, host: string = MEMBERS[
 
 /** Returns a sentence for each thing that is wrong. The later, more expensive checks run only if the others pass. */
 export async function findUnhealed(cluster: PairCluster): Promise<readonly string[]> {
-  for (const check of [checkPair, checkStatus, checkServices, checkEngines, checkRequests]) {
+  for (const check of [checkPair, checkStatus, checkServices, checkEngines, checkRequests, checkFloatingAddress]) {
     const found = await check(cluster).catch((error: unknown) => [String(error)]);
     if (found.length > 0) return found;
   }
@@ -88,6 +89,15 @@ async function checkRequests({ lab, nodes }: PairCluster): Promise<readonly stri
     ),
   );
   return (await Promise.all(failures)).flat();
+}
+
+async function checkFloatingAddress(cluster: PairCluster): Promise<readonly string[]> {
+  const holders = await findHolders(cluster);
+  if (holders.length !== 1) return [`the floating address is on ${holders.join(" and ") || "no host"}`];
+  return await visit(floatingAddress(cluster.lab)).then(
+    () => [],
+    (error: unknown) => [`the floating address on ${holders.join()}: ${String(error)}`],
+  );
 }
 
 /** Throws if the API does not answer. */

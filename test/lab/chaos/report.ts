@@ -137,13 +137,13 @@ export function parseWriterLog(text: string, host: string): readonly WriterLine[
 export type Outage = { readonly startMs: number; readonly durationMs: number };
 
 /** An outage lasts from the start of a failed attempt until the next one is due after the last failure in a row. */
-export function longestOutage(attempts: readonly Attempt[]): Outage | undefined {
+export function longestOutage(attempts: readonly Attempt[], intervalMs = ATTEMPT_INTERVAL_MS): Outage | undefined {
   let longest: Outage | undefined;
   let sinceMs: number | undefined;
   for (const { startMs, isOk } of attempts) {
     sinceMs = isOk ? undefined : (sinceMs ?? startMs);
     if (sinceMs === undefined) continue;
-    const durationMs = startMs - sinceMs + ATTEMPT_INTERVAL_MS;
+    const durationMs = startMs - sinceMs + intervalMs;
     if (durationMs > (longest?.durationMs ?? 0)) longest = { startMs: sinceMs, durationMs };
   }
   return longest;

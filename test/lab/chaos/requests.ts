@@ -4,6 +4,7 @@ import type { Attempts } from "./attempts.ts";
 import { ATTEMPT_INTERVAL_MS } from "./report.ts";
 
 const TIMEOUT_MS = 2_000;
+const VISIT_TIMEOUT_MS = 950;
 /** Waking includes the start of a container, and may include a takeover. */
 const WAKE_TIMEOUT_MS = 15_000;
 /** The service that sleeps gets requests for 5 s, then none for 30 s. */
@@ -16,8 +17,10 @@ export type HttpService = {
   readonly sleeps?: true;
 };
 
+const SITE: HttpService = { name: "start-first", port: 80, host: "web.test" };
+
 export const HTTP_SERVICES: readonly HttpService[] = [
-  { name: "start-first", port: 80, host: "web.test" },
+  SITE,
   { name: "stop-first", port: 8_003 },
   { name: "blue-green", port: 8_004 },
   { name: "global", port: 8_001 },
@@ -26,14 +29,28 @@ export const HTTP_SERVICES: readonly HttpService[] = [
 ];
 
 /** Throws unless the service answers with success at this address of a host. */
-export async function request({ port, host, sleeps }: HttpService, address: string): Promise<void> {
+export async function request(
+  { port, host, sleeps }: HttpService,
+  address: string,
+  timeoutMs = sleeps ? WAKE_TIMEOUT_MS : TIMEOUT_MS,
+): Promise<void> {
   const response = await fetch(`http://${address}:${port}/`, {
     headers: { connection: "close", ...(host !== undefined && { host }) },
-    signal: AbortSignal.timeout(sleeps ? WAKE_TIMEOUT_MS : TIMEOUT_MS),
+    signal: AbortSignal.timeout(timeoutMs),
     keepalive: false,
   });
   await response.arrayBuffer();
   if (!response.ok) throw new Error(`status ${response.status}`);
+}
+
+/** Asks for web.test through the ingress. It gives up before TCP sends a lost first packet again, after a second. */
+export function visit(address: string): Promise<void> {
+  return request(SITE, address, VISIT_TIMEOUT_MS);
+}
+
+/** Starts a client that knows only the floating address, and nothing about the faults. */
+export function startVisitor(attempts: Attempts, address: string): void {
+  attempts.repeat(ATTEMPT_INTERVAL_MS, () => attempts.start("floating address", address, () => visit(address)));
 }
 
 /** `addressFor` returns the address of a host for the request with this number. */

@@ -4,6 +4,7 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { loadavg } from "node:os";
 import { join } from "node:path";
+import { deployFloatingAddress, floatingAddress } from "../address/floating-address.ts";
 import { waitUntil } from "../cluster.ts";
 import { diskOf } from "../host-disk.ts";
 import { pushOrigin } from "../network/origin-image.ts";
@@ -16,7 +17,7 @@ import { FAULT_STEPS } from "./faults.ts";
 import { findUnhealed, readRoles } from "./health.ts";
 import { Ledger } from "./ledger.ts";
 import { findingsOf, parseWriterLog, type RoundRecord, type RunRecord, seconds } from "./report.ts";
-import { startRequests } from "./requests.ts";
+import { startRequests, startVisitor } from "./requests.ts";
 import { assignHosts, describeFault, type Fault, type HostRoles, planRound } from "./schedule.ts";
 
 /** The slowest repair is that of a second copy, which davit tries again within five minutes. */
@@ -62,6 +63,7 @@ export class ChaosRun {
     await coordinator.must(["deploy", "-f", join(import.meta.dirname, "steady.yaml"), "--detach"], { env });
     const result = await this.#changes.deploy(0);
     if (result?.exitCode !== 0) throw new Error(`cannot deploy updated.yaml: ${result?.stderr}`);
+    await deployFloatingAddress(this.#cluster);
     await waitUntil("the database answers", SETUP_TIMEOUT_MS, () =>
       this.#ledger.createTable().then(
         () => true,
@@ -76,6 +78,7 @@ export class ChaosRun {
   async run(durationMs: number): Promise<RunRecord> {
     const untilMs = nowMs() + durationMs;
     startRequests(this.#attempts, this.#addressFor);
+    startVisitor(this.#attempts, floatingAddress(this.#cluster.lab));
     this.#ledger.start(this.#attempts);
     this.#changes.start(this.#attempts);
     let findings: readonly string[] = [];
