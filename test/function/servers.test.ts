@@ -141,6 +141,19 @@ test("the 504 for a blocked thread is not written into another client's stream",
   expect(received).toMatch(/first\r\n$/);
 });
 
+test("a function behind the ingress learns that its client has gone", async () => {
+  const running = await start(`export default { fetch: ({ signal }) => new Promise(() => {
+    signal.onabort = () => console.log("gone");
+    console.log("waiting");
+  }) };`);
+  const client = new AbortController();
+  const answer = running.ask("/", { ...from("203.0.113.9"), signal: client.signal });
+  await running.untilLogged("waiting");
+  client.abort();
+  await expect(answer).rejects.toThrow("aborted");
+  await running.untilLogged("gone");
+});
+
 test("a function may ignore a large upload, or pass it on with its length", async () => {
   const running = await start(`export default { async fetch(request) {
     if (request.url.endsWith("/ignore")) return new Response("ignored");

@@ -14,10 +14,14 @@ const originalRequests = new WeakMap<Request, Request>();
 export function withClientUrl(request: Request, replacementBody?: ReadableStream): Request {
   const isHttps = request.headers.get("x-forwarded-proto") === "https";
   if (!isHttps && replacementBody === undefined) return request;
-  const { url, method, headers, signal } = request;
-  const body = isRead(request) ? null : (replacementBody ?? request.body);
+  const { url, method, headers } = request;
   const clientUrl = isHttps ? url.replace(/^http:/, "https:") : url;
-  const clientRequest = new Request(clientUrl, { method, headers, body, signal });
+  const body = isRead(request) ? null : (replacementBody ?? request.body);
+  // A plain copy is much faster, but would keep a second copy of a body in memory.
+  const clientRequest = new Request(
+    clientUrl,
+    request.body === null ? request : { method, headers, body, signal: request.signal },
+  );
   // Bun adds these properties to the requests of `routes`.
   if ("params" in request)
     for (const name of ["params", "cookies"])

@@ -137,9 +137,10 @@ class NodeServer {
 
   #handle(request: IncomingMessage, response: ServerResponse): void {
     const { mark } = this.#setClientAddress(request);
+    answerNodeRequest(this.#input, request, response, () => this.#callProgram(request, response, mark));
+    if (response.writableFinished || response.closed) return;
     this.#openResponses++;
     response.once("close", this.#onResponseClosed);
-    answerNodeRequest(this.#input, request, response, () => this.#callProgram(request, response, mark));
   }
 
   #callProgram(request: IncomingMessage, response: ServerResponse, mark: CallerMark): void {
