@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { findHeaders, findRedirect, parseHeaders, parseRedirects } from "../../src/core/model/site-rules.ts";
-import { findImmutable } from "../../workers/agent/function/hashed-names.ts";
+import { findImmutable, findLasting } from "../../workers/agent/function/hashed-names.ts";
 import { OtherVersions } from "../../workers/agent/function/other-versions.ts";
 import { listFiles, StaticFiles } from "../../workers/agent/function/static-files.ts";
 
@@ -92,6 +92,11 @@ test.each([
   [["/a/user-settings.js", "/b/app-jQueryUI.js", "/c/app-20240101.js", "/d/a-IMG_1234.jpg", "/_nuxt/builds/a.json"], 0],
 ])("of %j, %d files may be cached for good", (paths, count) => {
   expect(findImmutable(paths).size).toBe(count);
+});
+
+test("a bundler's scripts outlast an update, but no file that only looks hashed", () => {
+  const built = ["/main-5INURTSO.js", "/chunk-abcdefgh.js", "/assets/index-abcdefgh.js"];
+  expect(findLasting([...built, "/index.html", "/team-portrait.jpg", "/api/user-settings.js"])).toEqual(built);
 });
 
 test.each([undefined, "/_next/static/"])(

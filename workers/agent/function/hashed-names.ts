@@ -13,7 +13,7 @@ export function mayBeHashed(path: string): boolean {
 
 /** Returns the paths that are surely hashed: all names in their folder may be, and that of a script or style is random. */
 export function findImmutable(paths: Iterable<string>): ReadonlySet<string> {
-  const folders = Map.groupBy(paths, (path) => path.slice(0, path.lastIndexOf("/") + 1));
+  const folders = Map.groupBy(paths, folderOf);
   return new Set(
     [...folders].flatMap(([folder, files]) =>
       HASHED_FOLDER.test(folder) || (files.every(mayBeHashed) && files.some(hasRandomName)) ? files : [],
@@ -21,10 +21,22 @@ export function findImmutable(paths: Iterable<string>): ReadonlySet<string> {
   );
 }
 
-/** Returns the paths that outlast an update. A picture or document that its owner has deleted must not be among them. */
+/**
+ * Returns the paths that outlast an update: also a bundler's scripts and styles that share a folder with other files.
+ * What its owner has deleted, such as a document or api/user-settings.js, must not be among them.
+ */
 export function findLasting(paths: readonly string[]): readonly string[] {
   const immutable = findImmutable(paths);
-  return paths.filter((path) => immutable.has(path) || (CODE_FILE.test(path) && mayBeHashed(path)));
+  const builtFolders = new Set(["/assets/", ...paths.filter(hasRandomName).map(folderOf)]);
+  return paths.filter((path) => immutable.has(path) || (builtFolders.has(folderOf(path)) && mayBeHashedCode(path)));
+}
+
+export function mayBeHashedCode(path: string): boolean {
+  return HASHED_FOLDER.test(path) || (CODE_FILE.test(path) && POSSIBLE_HASH.test(path));
+}
+
+function folderOf(path: string): string {
+  return path.slice(0, path.lastIndexOf("/") + 1);
 }
 
 function hasRandomName(path: string): boolean {

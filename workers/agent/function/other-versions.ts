@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { FILE_VARIABLES, type HashedAssets, PREVIOUS_FILES_FOLDER } from "../../../src/core/model/function-files.ts";
 import { FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
 import { contains, parseCidr } from "../../../src/core/model/ip-address.ts";
-import { findImmutable, findLasting, mayBeHashed } from "./hashed-names.ts";
+import { findImmutable, findLasting, mayBeHashed, mayBeHashedCode } from "./hashed-names.ts";
 import { decodePath, listFiles, StaticFiles } from "./static-files.ts";
 import type { Variables } from "./static-folder.ts";
 
@@ -93,7 +93,7 @@ export class OtherVersions {
   #mayBeAsset(path: string): boolean {
     const { urlPath } = this.#input;
     if (urlPath !== undefined) return path.startsWith(urlPath);
-    return this.#hashedFolders.has(dirname(path)) || findLasting([path]).length > 0;
+    return this.#hashedFolders.has(dirname(path)) || mayBeHashedCode(path);
   }
 
   /** Asks with HEAD first, so that only one task sends the file. Rejects if none has it. */
