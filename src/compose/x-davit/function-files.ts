@@ -17,6 +17,7 @@ import { siteWarnings } from "./function-site.ts";
 const KEY_PATH = "services.*.x-davit.function";
 /** A cache is in memory, and counts towards the task's limit. */
 const CACHE_BYTES = 32 * 1024 * 1024;
+const CACHES_FOLDER = "/function-caches";
 
 export const FUNCTION_FILE_KEYS: KeyTable = {
   [`${KEY_PATH}.start`]: keyRow(
@@ -151,7 +152,13 @@ function mountsOf(
     asIs !== undefined && entry.path.startsWith(prefix) ? "packages" : "own",
   );
   const mounts: Mount[] = [];
-  const files = configs.storeLocalFolder(node.at, path, label, own, asIs !== undefined);
+  const caches = new Map(asIs?.caches.map((cache) => [cache, posix.join(CACHES_FOLDER, cache)]));
+  // Caches are links, because some versions of runc give a tmpfs the permissions of an existing mount point.
+  const linked = own.map((entry): LocalEntry => {
+    const to = caches.get(entry.path);
+    return to === undefined ? entry : { kind: "link", path: entry.path, to };
+  });
+  const files = configs.storeLocalFolder(node.at, path, label, linked, asIs !== undefined);
   if (files !== undefined)
     mounts.push({
       kind: "folder",
@@ -173,8 +180,7 @@ function mountsOf(
       target: `${FILES_FOLDER}/${PACKAGES_FOLDER}`,
       ...packageFiles,
     });
-  for (const cache of asIs?.caches ?? [])
-    mounts.push({ kind: "tmpfs", target: `${FILES_FOLDER}/${cache}`, sizeBytes: CACHE_BYTES, mode: 0o1777 });
+  for (const target of caches.values()) mounts.push({ kind: "tmpfs", target, sizeBytes: CACHE_BYTES, mode: 0o1777 });
   return mounts;
 }
 
