@@ -139,6 +139,14 @@ test("a package of an npm workspace comes along without its private files, and a
   expect((await collect(join(root, "app"))).paths).toEqual(["node_modules/mail/a.html", "package.json", "server.js"]);
 });
 
+test("a project is bundled if a package of its workspace must be compiled", async () => {
+  const root = writeProject({ ...PLAIN, "server.js": `import 'ui';${SERVER}`, "ui/index.tsx": "" });
+  mkdirSync(join(root, "node_modules"));
+  symlinkSync("../ui", join(root, "node_modules/ui"));
+  const { problems, project } = await prepareFunction(root, root, "auto");
+  expect([problems, project?.asIs]).toEqual([[], undefined]);
+});
+
 test("an addon that cannot run is refused if the code imports it, and is otherwise named", async () => {
   const files = {
     ...PLAIN,
@@ -176,12 +184,12 @@ test("--build uses the package manager of the lock file, and fails with it", asy
 test.each<[string, Files, object]>([
   ["was deployed as a bundle", PLAIN, { staysBundled: true }],
   ["gets no files", PLAIN, { files: ["none"] }],
-  ["imports a page as text", { ...PLAIN, "server.js": `import a from "./a.html";${serving("a")}`, "a.html": "" }, {}],
+  ["imports a page as text", { ...PLAIN, "server.js": `import a from './a.html';${serving("a")}`, "a.html": "" }, {}],
   [
     "has a path alias",
     {
       ...PLAIN,
-      "server.js": `import "@/a";${SERVER}`,
+      "server.js": `import '@/a';${SERVER}`,
       "a.ts": "",
       "tsconfig.json": '{"compilerOptions":{"paths":{"@/*":["./*"]}}}',
     },
@@ -196,7 +204,7 @@ test.each<[string, Files, object]>([
 test("reading a project runs none of its macros", async () => {
   const root = writeProject({
     ...PLAIN,
-    "server.js": `import { run } from "./macro.js" with { type: "macro" }; run();${SERVER}`,
+    "server.js": `import { run } from './macro.js' with { type: "macro" }; run();${SERVER}`,
     "macro.js":
       'export const run = () => require("fs").closeSync(require("fs").openSync(import.meta.dir + "/ran", "w"));',
   });

@@ -5,6 +5,7 @@ import { FILE_VARIABLES, FILES_FOLDER, functionHas, WHOLE_FOLDER } from "../../c
 import { functionStackName } from "../../core/model/function.ts";
 import type { ContainerSpec, StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
+import type { BundleResult } from "./bundle.ts";
 import { FILES_PROBLEM } from "./files-rules.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 import { isFolder } from "./project.ts";
@@ -27,8 +28,11 @@ async function loadFolder(context: CliContext, source: FunctionSource): ReturnTy
   });
   const start = flags.start ?? deployed?.env[FILE_VARIABLES.start];
   if (start !== undefined) return await loadFunction(context, { ...source, flags: { ...flags, start } });
-  const first = deployed === undefined ? await loadFunction(context, source).catch(returnFilesProblem) : undefined;
+  const bundles = new Map<string, BundleResult>();
+  const first =
+    deployed === undefined ? await loadFunction(context, source, bundles).catch(returnFilesProblem) : undefined;
   if (first !== undefined && !(first instanceof DavitError)) return first;
+  if (first !== undefined && !bundles.values().some(({ project }) => project?.asIs !== undefined)) throw first;
   // A folder that cannot be sent whole, for example because of its size, may still fit into a bundle.
   return await loadFunction(context, { ...source, flags: { ...flags, staysBundled: true } });
 }

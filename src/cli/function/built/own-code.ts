@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { dirname, extname } from "node:path";
 import { folderContains } from "../files-rules.ts";
+import { isInPackage } from "../packages-rules.ts";
 import { findPackage, type InstalledPackage } from "../packages.ts";
 import { SOURCE_FILE_PATTERN } from "../project.ts";
 import { resolveIfPossible, runsWithoutBundler } from "../unbundled.ts";
@@ -19,26 +20,29 @@ export type OwnCode = {
 };
 
 export function readOwnCode(root: string, entry: string): OwnCode {
-  const files = new Set([entry]);
+  // Each file maps to its project, or to its package of the workspace.
+  const files = new Map([[entry, root]]);
   const modules: string[] = [];
   const packages: InstalledPackage[] = [];
   const uncompiled: string[] = [];
-  for (const path of files) {
+  for (const [path, home] of files) {
     // A start file such as bin/www has no extension.
     const isScript = extname(path) === "";
-    if (!isScript && !runsWithoutBundler(root, path)) uncompiled.push(path);
-    if (!folderContains(root, path) || !(isScript || SOURCE_FILE_PATTERN.test(path))) continue;
-    modules.push(path);
+    if (!isScript && !runsWithoutBundler(home, path)) uncompiled.push(path);
+    if (!folderContains(home, path) || !(isScript || SOURCE_FILE_PATTERN.test(path))) continue;
+    if (home === root) modules.push(path);
     const imports = scan(path)?.imports;
     if (imports === undefined) uncompiled.push(path);
     for (const specifier of imports ?? []) {
       if (isBuiltin(specifier) || /^(?:bun$|bun:|node:)/.test(specifier)) continue;
       const name = /^(?:@[^/]+\/)?\w[^/]*/.exec(specifier)?.[0];
-      const file = /^[.#]/.test(specifier) ? resolveIfPossible(specifier, dirname(path)) : undefined;
       const found = name === undefined ? undefined : findPackage(name, dirname(path));
-      if (found !== undefined) packages.push(found);
-      else if (file === undefined) uncompiled.push(path);
-      else files.add(file);
+      if (found !== undefined && findPackage(found.name, root)?.folder === found.folder) packages.push(found);
+      if (found !== undefined && isInPackage(found.folder)) continue;
+      const isLocal = found !== undefined || /^[.#]/.test(specifier);
+      const file = isLocal ? resolveIfPossible(specifier, dirname(path)) : undefined;
+      if (file === undefined) uncompiled.push(path);
+      else files.set(file, found?.folder ?? home);
     }
   }
   return { modules, packages, uncompiled, hasDefaultExport: scan(entry)?.hasDefaultExport ?? false };
