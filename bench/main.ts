@@ -59,7 +59,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   names: (_lab, runs) => measureNames(runs),
   packets: measurePackets,
   routes: inCluster(measureRoutes),
-  ingress: inCluster(measureIngress),
+  ingress: inCluster(measureIngress, 1),
   waking: inCluster(measureWaking),
   light: inCluster(measureLightWaking),
   scaling: inCluster(measureScaling),
