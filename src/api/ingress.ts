@@ -5,10 +5,12 @@ import type { Command } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { resolveService } from "../core/commands/resolve.ts";
+import { setTrustedProxies } from "../core/commands/trusted-proxies.ts";
+import { clusterOf } from "../core/facts/nodes.ts";
 import type { Certificate } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
-import { certificateName, optionsOf } from "../core/model/ingress.ts";
+import { certificateName, optionsOf, type TrustedProxies } from "../core/model/ingress.ts";
 import type { World } from "../core/model/world.ts";
 import { findProblems } from "../core/problems/find-problems.ts";
 import { accessLogStream } from "./access-log-stream.ts";
@@ -32,6 +34,12 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
 
   return {
     "GET /v1/ingress": () => ingressRouteViews(backend.world(), backend.nowMs()),
+    "GET /v1/ingress/trust": () => trustedProxiesOf(backend.world()),
+    "PUT /v1/ingress/trust": async ({ body, actor }) => {
+      await mutate(deps, actor, "ingress.trust", setTrustedProxies(body));
+      const laggingNodes = await waitForRoutes(deps);
+      return { ...trustedProxiesOf(backend.world()), ...(laggingNodes.length > 0 && { laggingNodes }) };
+    },
     ...trafficHandlers(deps),
     "POST /v1/services/{ref}/maintenance": async ({ params, body, actor, ifMatch }) => {
       const service = resolveService(backend.world().state, params.ref);
@@ -55,6 +63,10 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
     },
     ...certificateWriteHandlers(deps, toView),
   };
+}
+
+function trustedProxiesOf({ state }: World): TrustedProxies {
+  return clusterOf(state).trustedProxies ?? { addresses: [], proxyProtocol: false };
 }
 
 function certificateWriteHandlers(deps: ApiDependencies, toView: (record: Certificate) => CertificateView) {

@@ -2,7 +2,7 @@
 
 import type * as contract from "../contract/ipv6.ts";
 import { setIpv6 } from "../core/commands/ipv6.ts";
-import { clusterOf } from "../core/facts/nodes.ts";
+import { clusterOf, nodeNamesBelowProtocol } from "../core/facts/nodes.ts";
 import type { State } from "../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_IPV6 } from "../core/protocol/agent-features.ts";
 import { type Handlers, mutate } from "./bind.ts";
@@ -19,9 +19,8 @@ export function ipv6Handlers(deps: ApiDependencies): Handlers<typeof contract> {
 }
 
 function ipv6View(state: State): contract.Ipv6View {
-  const olderNodes = [...state.node.values()].filter(({ id }) => {
-    const status = state.nodeStatus.get(id);
-    return status !== undefined && (status.protocol ?? 1) < FIRST_PROTOCOL_WITH_IPV6;
-  });
-  return { enabled: clusterOf(state).ipv6 === true, olderNodes: olderNodes.map(({ name }) => name).sort() };
+  return {
+    enabled: clusterOf(state).ipv6 === true,
+    olderNodes: nodeNamesBelowProtocol(state, FIRST_PROTOCOL_WITH_IPV6),
+  };
 }

@@ -12,7 +12,7 @@ import type { ApiDependencies } from "./dependencies.ts";
 
 /** The progress message mentions the wait for routes only after this time. Route propagation is usually faster. */
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
-/** A proxy reloads at most once a minute, and a reload may take 15 s. */
+/** A reload may wait a minute for its turn, and take 15 s. */
 const RELOAD_TIMEOUT_MS = 90_000;
 /** Longer than a node's lease, so that a dead node is lost by then, and shorter than a client waits for a response. */
 const REQUEST_WAIT_MS = 8_000;
@@ -90,13 +90,15 @@ export class RoutePropagation {
   }
 }
 
-/** Waits until the nodes that serve a service have applied the present routes. Returns the names of those that have not. */
+/** Waits until the nodes of a service, or of all, have applied the present routes. Returns those that have not. */
 export async function waitForRoutes(
   { backend, options }: ApiDependencies,
-  serviceId: string,
+  serviceId?: string,
 ): Promise<readonly string[]> {
   const revision = backend.revision();
-  const tasks = [...backend.world().state.task.values()].filter((task) => task.serviceId === serviceId);
+  const tasks = [...backend.world().state.task.values()].filter(
+    (task) => serviceId === undefined || task.serviceId === serviceId,
+  );
   for (let waitedMs = 0; ; waitedMs += POLL_INTERVAL_MS) {
     const laggingNodes = nodesWithOutdatedRoutes(backend.world(), revision, tasks);
     if (laggingNodes.length === 0 || waitedMs >= REQUEST_WAIT_MS) return laggingNodes.map(({ name }) => name);
@@ -104,7 +106,7 @@ export async function waitForRoutes(
   }
 }
 
-/** Returns the sorted names of the connected nodes that answer 404 for a route of the service until their proxy reloads. */
+/** Returns the sorted names of the connected nodes whose proxy must reload for a route of the service. */
 function nodesAwaitingReload(
   { state, presence, appliedGenerations }: World,
   serviceId: string,

@@ -1,7 +1,8 @@
 // Defines the `davit ingress` commands, which show the routes to services, their traffic statistics and their access
-// logs.
+// logs, and set the trusted load balancers.
 
 import { buildCommand } from "@stricli/core";
+import { DavitError } from "../core/model/errors.ts";
 import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
@@ -149,4 +150,52 @@ The nodes keep the lines in their systemd journals (unit davit-ingress).`,
   },
 });
 
-export const INGRESS_COMMANDS: Commands = { ls: ingressLs, stats: ingressStats, log: ingressLog };
+type TrustFlags = { readonly proxyProtocol: boolean; readonly none: boolean; readonly json: boolean };
+
+const ingressTrust = buildCommand<TrustFlags, string[], CliContext>({
+  docs: {
+    brief: "show or replace the load balancers that may name their clients",
+    fullDescription: `Replaces the list of load balancers that may name their clients. Without arguments, shows it.
+
+From these addresses, the client is the last entry of X-Forwarded-For, and X-Forwarded-Proto says whether it used HTTPS.
+Let the balancer check /.davit/health on port 80.`,
+  },
+  parameters: {
+    positional: {
+      kind: "array",
+      parameter: { parse: String, placeholder: "ADDRESS", brief: "an address or network, such as 10.0.0.2" },
+    },
+    flags: {
+      proxyProtocol: {
+        kind: "boolean",
+        brief: "they must send the PROXY protocol instead, also in checks",
+        default: false,
+      },
+      none: { kind: "boolean", brief: "empty the list", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func({ proxyProtocol, none, json }, ...addresses) {
+    const isSetting = addresses.length > 0 || proxyProtocol;
+    if (none && isSetting)
+      throw new DavitError("invalid_input", "--none takes no addresses and no --proxy-protocol", {
+        hint: "leave out one or the other",
+      });
+    const client = await this.client();
+    const trust = await (none || isSetting
+      ? client("PUT /v1/ingress/trust", { body: { addresses, proxyProtocol } })
+      : client("GET /v1/ingress/trust"));
+    if (trust.laggingNodes !== undefined)
+      throw new DavitError(
+        "unavailable",
+        `the list is saved, but not yet applied on ${trust.laggingNodes.join(", ")}`,
+        { hint: "run davit node ls" },
+      );
+    if (json) return printJson(this, trust);
+    if (trust.addresses.length === 0) return printResult(this, "the ingress trusts no load balancer");
+    const source = trust.proxyProtocol ? "the PROXY protocol" : "X-Forwarded-For and X-Forwarded-Proto";
+    printResult(this, `the ingress trusts ${source} from ${trust.addresses.join(", ")}`);
+  },
+});
+
+export const INGRESS_COMMANDS: Commands = { ls: ingressLs, stats: ingressStats, log: ingressLog, trust: ingressTrust };

@@ -49,6 +49,10 @@ export const ingressSpecSchema = z.strictObject({
   maintenancePage: optional(text),
   /** HTML pages by status code, which replace the proxy's default error pages. */
   errorPages: optional(textMap),
+  /** Compress text with gzip for clients that accept it. */
+  compress: optional(z.boolean()),
+  /** Redirect to the same path at this host name. Older agents ignore it, and serve the route with its other options. */
+  redirectTo: optional(text),
   /** Log each request to the node's journal. */
   accessLog: optional(z.boolean()),
 });

@@ -3,7 +3,7 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
-import { count } from "./fields.ts";
+import { count, texts } from "./fields.ts";
 import { maintainedServiceSchema } from "./services.ts";
 import { accessLogQuery } from "./tasks.ts";
 import type { Infer } from "./infer.ts";
@@ -183,4 +183,26 @@ export const renewCertificate = endpoint("POST /v1/certificates/{name}/renew", {
   ifMatch: true,
   answer: certificateSchema,
   etag: true,
+});
+
+const trustSchema = z
+  .object({
+    addresses: z.array(text),
+    proxyProtocol: z.boolean(),
+    /** After a change: the nodes that have not applied it in time. */
+    laggingNodes: optional(z.array(text)),
+  })
+  .openapi("IngressTrust");
+
+export const getIngressTrust = endpoint("GET /v1/ingress/trust", {
+  summary: "The load balancers that may name their clients to the ingress",
+  access: "read",
+  answer: trustSchema,
+});
+
+export const setIngressTrust = endpoint("PUT /v1/ingress/trust", {
+  summary: "Replaces the list of trusted load balancers, and waits for the nodes",
+  access: "admin",
+  body: z.strictObject({ addresses: texts, proxyProtocol: z.boolean() }).openapi("IngressTrustChange"),
+  answer: trustSchema,
 });

@@ -54,7 +54,7 @@ export interface NetworkController {
   readonly reportedProblem?: string | undefined;
   /** Set if the problem is so serious that the controller does not work at all, even though `apply` resolved. */
   readonly fatalError?: string | undefined;
-  /** The services with a route that is not served until the ingress proxy reloads, although `apply` resolved. */
+  /** The services with a route that is missing or outdated until the ingress proxy reloads, although `apply` resolved. */
   readonly servicesAwaitingReload?: readonly ServiceId[];
   /** The gateways that have answered this node. Only the mesh of an edge node has any. */
   readonly reachedGateways?: NonNullable<NodeStatus["reachedGateways"]>;
@@ -76,7 +76,7 @@ export interface NetworkController {
    * watching.
    */
   watch?(onOutsideChange: () => void): () => void;
-  /** Called last before the host shuts down. Takes no more clients, and resolves when their requests are answered. */
+  /** Called last before the host shuts down. Ends the connections of clients between two requests. */
   finishRequests?(): Promise<void>;
   /** Removes everything that the controller installed. Called when the node leaves the cluster. */
   remove(): Promise<void>;

@@ -125,6 +125,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/log-retention"],
     ["PUT", "/v1/ipv6", { enabled: true }],
     ["GET", "/v1/ipv6"],
+    ["PUT", "/v1/ingress/trust", { addresses: [], proxyProtocol: false }],
+    ["GET", "/v1/ingress/trust"],
     ["PATCH", "/v1/limits?stack=shop", { tasks: 3_000 }],
     ["GET", "/v1/limits"],
     ["PATCH", "/v1/grants/shop", { add: ["port=8080"] }],

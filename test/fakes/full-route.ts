@@ -31,5 +31,7 @@ export const FULL_ROUTE: Complete<IngressSpec> = {
   deny: ["10.0.0.7"],
   maintenancePage: "<p>soon</p>",
   errorPages: { "503": "<p>sorry</p>" },
+  compress: true,
+  redirectTo: "example.com",
   accessLog: true,
 };

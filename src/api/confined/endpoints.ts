@@ -59,6 +59,8 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "GET /v1/joins": ALLOWED,
   "GET /v1/limits": ALLOWED,
   "PATCH /v1/limits": REFUSED_WHOLE_CLUSTER,
+  "GET /v1/ingress/trust": REFUSED_WHOLE_CLUSTER,
+  "PUT /v1/ingress/trust": REFUSED_WHOLE_CLUSTER,
   "GET /v1/ipv6": REFUSED_WHOLE_CLUSTER,
   "PUT /v1/ipv6": REFUSED_WHOLE_CLUSTER,
   "GET /v1/log-retention": ALLOWED,

@@ -7,11 +7,13 @@ import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { redirectsOrCompresses } from "../../core/model/ingress.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import {
   FIRST_PROTOCOL_WITH_EDGE_NODES,
   FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
   FIRST_PROTOCOL_WITH_LOCAL_PATHS,
+  FIRST_PROTOCOL_WITH_TRUSTED_PROXIES,
   findUnsupportedFeature,
 } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
@@ -285,6 +287,16 @@ function checkNoEdgeNodes(nodes: readonly NodeView[], previousProtocol: number):
   );
 }
 
+/** An older ingress would refuse the PROXY protocol, and apply `allow` and `deny` to the balancer's address. */
+async function checkNoTrustedProxies(context: CliContext): Promise<void> {
+  const client = await context.client();
+  if ((await client("GET /v1/version")).protocol < FIRST_PROTOCOL_WITH_TRUSTED_PROXIES) return;
+  if ((await client("GET /v1/ingress/trust")).addresses.length === 0) return;
+  throw new DavitError("not_supported", "the previous version cannot trust a load balancer", {
+    hint: "run davit ingress trust --none first",
+  });
+}
+
 /** Refuses the downgrade if a service uses a feature that the older version does not support. */
 async function checkServicesSupported(
   context: CliContext,
@@ -293,12 +305,18 @@ async function checkServicesSupported(
 ): Promise<void> {
   if (nodes.length === 0) return;
   const client = await context.client();
+  const hasOlderIngress = previousProtocol < FIRST_PROTOCOL_WITH_TRUSTED_PROXIES;
+  if (hasOlderIngress) await checkNoTrustedProxies(context);
   const services = await Promise.all(
     (await client("GET /v1/services")).map(({ id }) => client("GET /v1/services/{ref}", { ref: id })),
   );
   throwIfProblems(
     services.flatMap(({ name, spec }) => {
-      const unsupportedFeature = findUnsupportedFeature(previousProtocol, spec.template);
+      const unsupportedFeature =
+        findUnsupportedFeature(previousProtocol, spec.template) ??
+        (hasOlderIngress && spec.ingress?.some(redirectsOrCompresses) === true
+          ? "redirect_from and compress"
+          : undefined);
       if (unsupportedFeature === undefined) return [];
       const message = `the previous version does not support ${unsupportedFeature}`;
       return [{ where: name, message, hint: "change or remove the service first" }];

@@ -10,6 +10,7 @@ import {
   type IngressTls,
   optionsProblems,
   pathProblem,
+  redirectProblems,
   routeKey,
   tcpProblems,
 } from "../../core/model/ingress.ts";
@@ -43,6 +44,8 @@ export const INGRESS_KEYS: KeyTable = {
     "davit",
     "protocol of the containers: http (default); h2c, for gRPC; tcp, for containers that handle TLS themselves (routed by SNI)",
   ),
+  [`${INGRESS_KEY_PATTERN}.redirect_from`]: keyRow("davit", "other host names, such as www, that redirect to this one"),
+  [`${INGRESS_KEY_PATTERN}.compress`]: keyRow("davit", "compresses text with gzip"),
   [`${INGRESS_KEY_PATTERN}.sticky`]: keyRow("davit", "a cookie keeps each client on the same task"),
   [`${INGRESS_KEY_PATTERN}.strip_path`]: keyRow("davit", "removes the path from requests to the container"),
   [`${INGRESS_KEY_PATTERN}.timeout`]: keyRow("davit", "how long a container may send nothing; default: 60s"),
@@ -94,12 +97,37 @@ export function readIngress(
     const map = reader.section(item, keyPath, INGRESS_KEY_PATTERN);
     const route = map === undefined ? undefined : readRoute(reader, map, keyPath, ports);
     if (route === undefined) continue;
-    if (routes.has(routeKey(route)))
-      reader.reportProblem(item.at, keyPath, `routes ${route.host}${route.path} a second time`);
-    routes.set(routeKey(route), route);
+    for (const each of [
+      route,
+      ...readRedirects(reader, get(map, "redirect_from"), `${keyPath}.redirect_from`, route),
+    ]) {
+      if (routes.has(routeKey(each)))
+        reader.reportProblem(item.at, keyPath, `routes ${each.host}${each.path} a second time`);
+      routes.set(routeKey(each), each);
+    }
   }
   if (routes.size === 0) return undefined;
   return [...routes].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, route]) => route);
+}
+
+/**
+ * Each name becomes a route of its own, so it is checked and gets a certificate like any other. It keeps the options,
+ * because an older agent serves it instead of redirecting, and must then ask for the same password.
+ */
+function readRedirects(
+  reader: ComposeReader,
+  node: ComposeNode | undefined,
+  path: string,
+  target: IngressSpec,
+): readonly IngressSpec[] {
+  if (node === undefined) return [];
+  return reader.textList(node, path).flatMap((host) => {
+    const route = { ...target, host, redirectTo: target.host };
+    const problem = hostNameError(host) ?? [...redirectProblems(route), ...tcpProblems(route)][0];
+    if (problem === undefined) return [route];
+    reader.reportProblem(node.at, path, problem);
+    return [];
+  });
 }
 
 function readRoute(
@@ -168,7 +196,7 @@ function readOptions(reader: ComposeReader, map: MapNode, keyPath: string): Ingr
   const rate = reader.section(...field("rate_limit"), `${INGRESS_KEY_PATTERN}.rate_limit`);
   const responseTimeoutMs = reader.duration(...field("timeout"));
   const tunnelTimeoutMs = reader.duration(...field("tunnel_timeout"));
-  const options: Record<keyof IngressOptions, unknown> = {
+  const options: Record<Exclude<keyof IngressOptions, "redirectTo">, unknown> = {
     protocol: protocol === "http" ? undefined : protocol,
     sticky: reader.bool(...field("sticky")) === true ? true : undefined,
     stripPath: reader.bool(...field("strip_path")) === true ? true : undefined,
@@ -183,6 +211,7 @@ function readOptions(reader: ComposeReader, map: MapNode, keyPath: string): Ingr
     deny: nonEmptyList(reader.textList(...field("deny"))),
     maintenancePage: reader.text(...field("maintenance_page")),
     errorPages: nonEmptyMap(reader.textMap(...field("error_pages"))),
+    compress: reader.bool(...field("compress")) === true ? true : undefined,
     accessLog: reader.bool(...field("access_log")) === true ? true : undefined,
   };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));

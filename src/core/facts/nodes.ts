@@ -59,6 +59,15 @@ export function nodesAroundTasks(state: State, tasks: readonly Pick<Task, "nodeI
   return [...state.node.values()].filter(({ edge }) => edge === undefined || sites.has(edge.site));
 }
 
+/** Returns the sorted names of the nodes whose agents have reported an older protocol version. */
+export function nodeNamesBelowProtocol(state: State, protocol: number): readonly string[] {
+  const olderNodes = [...state.node.values()].filter(({ id }) => {
+    const status = state.nodeStatus.get(id);
+    return status !== undefined && (status.protocol ?? 1) < protocol;
+  });
+  return olderNodes.map(({ name }) => name).sort();
+}
+
 /** Whether the node is an edge node without a valid lease or without a session. */
 export function isOfflineEdgeNode({ state, presence }: World, id: NodeId | undefined): boolean {
   return id !== undefined && state.node.get(id)?.edge !== undefined && presence.get(id) !== "ready";

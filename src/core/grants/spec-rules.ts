@@ -210,6 +210,8 @@ const routeRule = fields<IngressSpec>({
   maintenancePage: "allowed",
   errorPages: "allowed",
   accessLog: "allowed",
+  compress: "allowed",
+  redirectTo: "allowed",
 });
 
 const policyRule = fields<UpdatePolicy>({

@@ -6,6 +6,9 @@ import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts
 
 export type { IngressOptions, IngressSpec, IngressTls } from "../../contract/ingress-spec.ts";
 
+/** The load balancers that may name their clients: with the PROXY protocol, or else in HTTP headers. */
+export type TrustedProxies = { readonly addresses: readonly string[]; readonly proxyProtocol: boolean };
+
 export const DEFAULT_RESPONSE_TIMEOUT_MS = 60_000;
 export const DEFAULT_TUNNEL_TIMEOUT_MS = 3_600_000;
 /** Statuses that the proxy generates itself. Each can have a custom error page. */
@@ -109,6 +112,15 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
   ];
 }
 
+/** Returns an error message if the route redirects to something that is not another host name. */
+export function redirectProblems({ host, redirectTo }: IngressSpec): readonly string[] {
+  if (redirectTo === undefined) return [];
+  if (redirectTo === host) return [`${host} would redirect to itself: list only other host names`];
+  if (redirectTo.startsWith("*"))
+    return ["a redirect cannot lead to a wildcard: move it to a route with one host name"];
+  return [hostNameError(redirectTo) ?? []].flat();
+}
+
 /**
  * The options allowed for TCP routes, which are routed by SNI. All other options apply to HTTP requests, and the proxy
  * does not parse requests on a TCP route.
@@ -135,12 +147,13 @@ export function tcpProblems(route: IngressSpec): readonly string[] {
 
 /** Converts an option's name to its key in Compose files. */
 function toComposeKey(key: string): string {
+  if (key === "redirectTo") return "redirect_from";
   return key === "responseTimeoutMs"
     ? "timeout"
     : key.replace(/Bytes$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
-function addressProblems(key: string, addresses: readonly string[] | undefined): readonly string[] {
+export function addressProblems(key: string, addresses: readonly string[] | undefined): readonly string[] {
   if (addresses !== undefined && (addresses.length === 0 || addresses.length > 200))
     return [`${key}: needs 1 to 200 addresses`];
   return (addresses ?? []).flatMap((text) => {
@@ -233,6 +246,11 @@ export function optionsOf(route: IngressSpec): IngressOptions {
 /** Whether the route has options of its own. Nodes must reload their proxy to apply such a route. */
 export function needsReload(route: IngressSpec): boolean {
   return Object.keys(optionsOf(route)).length > 0;
+}
+
+/** Releases before 0.4.0 ignore these options. */
+export function redirectsOrCompresses({ redirectTo, compress }: IngressSpec): boolean {
+  return redirectTo !== undefined || compress === true;
 }
 
 /** Whether a certificate for `pattern` is valid for `host`. A wildcard matches exactly one label. */

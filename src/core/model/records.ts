@@ -3,6 +3,7 @@
 // assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
+import type { TrustedProxies } from "./ingress.ts";
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { StackProject, VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
@@ -56,6 +57,8 @@ export type Cluster = {
   readonly meshPort?: number;
   /** Whether the ingress and published ports answer over IPv6. Absent, and so off, in clusters made before 0.3.0. */
   readonly ipv6?: boolean;
+  /** Absent if the ingress trusts nobody. */
+  readonly trustedProxies?: TrustedProxies;
   /** The limits on the logs of removed containers (default: DEFAULT_LOG_RETENTION). */
   readonly logRetention?: LogRetention;
   /** The limits of stacks and tokens that an admin has changed. */

@@ -6,7 +6,7 @@
 import type { DocumentVersion } from "./document-version.ts";
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { PublishedPort } from "./published-port.ts";
-import type { IngressSpec } from "./ingress.ts";
+import type { IngressSpec, TrustedProxies } from "./ingress.ts";
 import type { PortProtocol, ServiceLink } from "./service-spec.ts";
 
 /** Configures the mesh, over which nodes reach each other's containers. One section, with the key "mesh". */
@@ -25,6 +25,7 @@ export type MeshRoutes = {
   readonly port: number;
   /** Set if the ingress and published ports answer on the hosts' IPv6 addresses. Older agents ignore it. */
   readonly ipv6?: true;
+  readonly trustedProxies?: TrustedProxies;
   /** The preferred gateway for packets between sites. Absent if the cluster has no edge nodes or no gateway. */
   readonly relay?: NodeId;
   /** All nodes of the cluster, including the receiving one, sorted by id. */

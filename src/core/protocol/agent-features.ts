@@ -71,6 +71,9 @@ export const FIRST_PROTOCOL_WITH_PACKED_ROUTES = 8;
 /** The first protocol version with writable single files, nested and edited folders, and lasting volumes of images. */
 export const FIRST_PROTOCOL_WITH_LOCAL_PATHS = 9;
 
+/** The first protocol version whose ingress trusts load balancers, redirects host names and compresses. */
+export const FIRST_PROTOCOL_WITH_TRUSTED_PROXIES = 9;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>

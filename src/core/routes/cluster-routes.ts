@@ -30,6 +30,7 @@ export function buildMeshSection(state: State): MeshRoutes | undefined {
     encryption: cluster.encryption ?? "wireguard",
     port: cluster.meshPort ?? DEFAULT_MESH_PORT,
     ...(cluster.ipv6 === true ? { ipv6: true } : {}),
+    ...(cluster.trustedProxies === undefined ? {} : { trustedProxies: cluster.trustedProxies }),
     ...(relay === undefined ? {} : { relay: relay.id }),
     nodes: nodes.map((node) => meshNode(state, cluster, pool, node)),
   };

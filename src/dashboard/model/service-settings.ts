@@ -248,6 +248,8 @@ function describeRoute(route: IngressSpec): object {
     deny,
     maintenance_page: route.maintenancePage === undefined ? undefined : "…",
     error_pages: route.errorPages && Object.fromEntries(Object.keys(route.errorPages).map((status) => [status, "…"])),
+    compress: route.compress,
+    redirects_to: route.redirectTo,
     access_log: route.accessLog,
   };
 }

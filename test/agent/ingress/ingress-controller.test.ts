@@ -3,7 +3,11 @@
 
 import { setImmediate } from "node:timers/promises";
 import { beforeEach, describe, expect, test } from "vitest";
-import { MIN_RELOAD_INTERVAL_MS } from "../../../workers/agent/network/ingress/ingress-controller.ts";
+import {
+  type IngressController,
+  MAX_SAVED_RELOADS,
+  RELOAD_INTERVAL_MS,
+} from "../../../workers/agent/network/ingress/ingress-controller.ts";
 import type { BackendPool } from "../../../workers/agent/network/ingress/backend-pool.ts";
 import type { FakeClock } from "../../fakes/fake-clock.ts";
 import type { FakeProxy, MemoryFiles } from "./fake-proxy.ts";
@@ -35,7 +39,7 @@ test("the proxy reloads to add a TCP frontend for the first SNI route, but does 
   expect(proxy.serversOf("db.test/")).toEqual([]);
   expect(proxy.commands.filter((command) => command.includes("davit-https"))).toEqual([]);
   await part.apply(view({ web: plain }));
-  await clock.advance(MIN_RELOAD_INTERVAL_MS);
+  await clock.advance(RELOAD_INTERVAL_MS);
   await setImmediate();
   await part.apply(view({ web: plain }));
   expect([proxy.reloads, part.reportedProblem]).toEqual([1, undefined]);
@@ -190,11 +194,22 @@ describe("ingress changes without a reload", () => {
   });
 });
 
+/** Uses up all saved reloads but one, and ends with this view. Each changed `deny` must apply at once. */
+async function leaveOneReload(part: IngressController, last: ReturnType<typeof view>): Promise<void> {
+  for (let count = 0; count < MAX_SAVED_RELOADS; count++) {
+    const { ingress } = view({ other: { routes: [route("deny.test", { deny: [`10.0.0.${count}`] })] } });
+    await part.apply({ ...last, ingress: [...last.ingress, ...ingress] });
+    expect(proxy.reloads).toBe(count);
+  }
+  await part.apply(last);
+  proxy.reloads = 0;
+}
+
 describe("ingress changes that need a reload", () => {
-  test("changing an ingress route's option reloads the proxy, a second change waits a minute for its reload, and other routes keep working", async () => {
+  test("changing an ingress route's option reloads the proxy, a change after the saved reloads waits a minute, and other routes keep working", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
-    await part.apply(view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
+    await leaveOneReload(part, view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
     await part.apply(view({ web: { routes: [route("a.test", { sticky: true }), route("b.test")], endpoints } }));
     expect(proxy.reloads).toBe(1);
     expect(files.texts.get("haproxy.cfg")).toContain("cookie davit-");
@@ -203,9 +218,10 @@ describe("ingress changes that need a reload", () => {
     );
     expect(proxy.reloads).toBe(1);
     expect(part.reportedProblem).toContain("a.test/: changes take effect with the next reload");
+    expect(part.servicesAwaitingReload).toEqual(["web"]);
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
-    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await clock.advance(RELOAD_INTERVAL_MS);
     await setImmediate();
     expect(proxy.reloads).toBe(2);
     expect(part.reportedProblem).toBeUndefined();
@@ -234,7 +250,7 @@ describe("ingress changes that need a reload", () => {
     await part.apply(sticky);
     expect(part.reportedProblem).toContain("did not reload in time");
     proxy.ignoresReloads = false;
-    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await clock.advance(RELOAD_INTERVAL_MS);
     await setImmediate();
     expect(part.reportedProblem).toBeUndefined();
   });
@@ -243,13 +259,13 @@ describe("ingress changes that need a reload", () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     const web = { routes: [route("a.test", { sticky: true })], endpoints };
-    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    await leaveOneReload(part, view({ web: { routes: [route("a.test")], endpoints } }));
     await part.apply(view({ web }));
     expect(part.servicesAwaitingReload).toEqual([]);
     const both = view({ web, slow: { routes: [route("b.test", { responseTimeoutMs: 90_000 })], endpoints } });
     await part.apply(both);
     expect(part.servicesAwaitingReload).toEqual(["slow"]);
-    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await clock.advance(RELOAD_INTERVAL_MS);
     await setImmediate();
     await part.apply(both);
     expect([part.servicesAwaitingReload, proxy.serversOf("b.test/")]).toEqual([[], ["10.210.1.2:8080"]]);
@@ -459,7 +475,7 @@ describe("reassignment of proxy backends", () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     const steady = { routes: [route("steady.test", { sticky: true })], endpoints };
-    await part.apply(view({ steady, one: { routes: [route("one.test")], endpoints } }));
+    await leaveOneReload(part, view({ steady, one: { routes: [route("one.test")], endpoints } }));
     const first = { routes: [route("one.test"), route("other.test", { sticky: true })], endpoints };
     await part.apply(view({ steady, one: first }));
     expect(proxy.reloads).toBe(1);
@@ -468,7 +484,7 @@ describe("reassignment of proxy backends", () => {
     expect(proxy.reloads).toBe(1);
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("two.test/")).toEqual(["10.210.1.2:8080"]);
-    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await clock.advance(RELOAD_INTERVAL_MS);
     await setImmediate();
     expect(proxy.reloads).toBe(2);
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);

@@ -26,8 +26,9 @@ import { DIRECTORY } from "./fake-proxy.ts";
 const hasher = createHasher();
 const hash = (text: string): string => hasher.hash(text);
 
+const { redirectTo: _redirectTo, ...SERVED_ROUTE } = FULL_ROUTE;
 const FULL: IngressSpec = {
-  ...FULL_ROUTE,
+  ...SERVED_ROUTE,
   host: "api.example.com",
   path: "/v1",
   port: 9090,
@@ -108,7 +109,7 @@ test("an allow list that exceeds HAProxy's argument limit is split over several 
   const spec: IngressSpec = { ...FULL, allow, responseTimeoutMs: 10.4 };
   const lines = renderBackendBody(backendInput(proxyRoute(spec, [])), hash);
   expect(Math.max(...lines.map((line) => line.split(" ").length))).toBeLessThanOrEqual(64);
-  expect(lines.filter((line) => line.startsWith("acl allowed src"))).toHaveLength(3);
+  expect(lines.filter((line) => line.startsWith("acl allowed "))).toHaveLength(3);
   expect(lines).toContain("http-request deny deny_status 403 unless allowed");
   expect(lines).toContain("timeout server 10ms");
 });

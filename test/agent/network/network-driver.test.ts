@@ -146,3 +146,38 @@ describe("while the tasks of a service start", () => {
     expect(seen.passes).toBe(1);
   });
 });
+
+test("the ingress is unavailable while the network cannot be set up, and from the start of a shutdown", async () => {
+  const clock = new FakeClock();
+  const seen = { isMeshBroken: true, isUnavailable: false };
+  const remove = () => Promise.resolve();
+  const stages = new NetworkStages({
+    controllers: [
+      {
+        name: "mesh",
+        remove,
+        apply: () => (seen.isMeshBroken ? Promise.reject(new Error("no link")) : Promise.resolve()),
+      },
+      {
+        name: "ingress",
+        remove,
+        servesOnlyExternalClients: true,
+        apply: async (view) => void (seen.isUnavailable = view.isUnavailable === true),
+      },
+    ],
+    clock,
+    log: silentLog,
+    input: () => ({ view: viewWith("first"), version: { epoch: 1, generation: 1 } }),
+    onChange: () => undefined,
+    onControllerApplied: () => undefined,
+  });
+  stages.wake();
+  await clock.advance(1);
+  expect(seen.isUnavailable).toBe(true);
+  seen.isMeshBroken = false;
+  await clock.advance(1_000);
+  expect(seen.isUnavailable).toBe(false);
+  stages.announceShutdown();
+  await clock.advance(1);
+  expect(seen.isUnavailable).toBe(true);
+});

@@ -68,6 +68,7 @@ const INSUFFICIENT: readonly Case[] = [
   ["bind=/srv:ro", { volumes: ["/srv:/srv"] }],
   ["bind=/srv", { volumes: ["/srv/link:/srv"] }],
   ["host=*.test", route("a.b.test")],
+  ["host=ci.test", route("ci.test", { redirect_from: ["www.ci.test"] })],
   ["host=*.example.com", { networks: { default: { aliases: ["shop.example.com"] } } }],
   ["host=*.example.com", route("shop.example.com", { path: "/admin" })],
   ["host=*.example.com", route("*.example.com", { tls: "internal" })],

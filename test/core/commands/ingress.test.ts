@@ -37,6 +37,8 @@ describe("ingress routes", () => {
     [{ host: `${"a".repeat(500)}.com` }, "has 504 characters"],
     [{ host: "2001:db8::1" }, "is an IPv6 address"],
     [{ host: "*" }, "has a * that is not exactly the first label"],
+    [{ redirectTo: "b.test\n  bind :1" }, "has a port"],
+    [{ redirectTo: "%[env(x)]" }, "is not a host name"],
     [{ port: 0 }, "port 0 is not from 1 to 65535"],
     [{ path: "/../x" }, "has a '.' or '..' segment"],
     [{ requestHeaders: { "X-A": "a\r\nb" } }, "X-A has a value with several lines"],
@@ -106,13 +108,13 @@ describe("ingress routes", () => {
     expect(findIngressConflicts([without], [], false)).toEqual([]);
   });
 
-  test("the deploy plan lists added, changed and removed ingress routes and says when the proxies reload", () => {
+  test("the deploy plan lists added, changed and removed ingress routes", () => {
     const before = spec("web", [{}, { host: "b.example.com" }]);
     const plain = joinDifferences(describeSpecChange(before, spec("web", [{}, { host: "c.example.com" }])));
     expect(plain).toBe("ingress -b.example.com/ +c.example.com/");
     expect(
       joinDifferences(describeSpecChange(before, spec("web", [{ sticky: true }, { host: "b.example.com" }]))),
-    ).toBe("ingress ~a.example.com/ (applied when the ingress proxies reload, within a minute)");
+    ).toBe("ingress ~a.example.com/");
   });
 });
 

@@ -9,6 +9,7 @@ import {
   MAX_ROUTES_PER_SERVICE,
   optionsProblems,
   pathProblem,
+  redirectProblems,
   routeKey,
   tcpProblems,
 } from "../../model/ingress.ts";
@@ -42,6 +43,7 @@ function routeProblems(route: IngressSpec): readonly string[] {
   const problems = [
     ...(isPort(port) ? [] : [`port ${port} is not from 1 to 65535`]),
     ...optionsProblems(route),
+    ...redirectProblems(route),
     ...tcpProblems(route),
   ];
   return problems.map((problem) => `ingress ${host}${path}: ${problem}`);

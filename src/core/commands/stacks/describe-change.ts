@@ -7,7 +7,7 @@ import { FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../model/function-files.
 import { BUNDLE_FOLDER } from "../../model/function.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { withShortDigest, shortReference } from "../../model/image.ts";
-import { type IngressSpec, needsReload, routeKey } from "../../model/ingress.ts";
+import { type IngressSpec, routeKey } from "../../model/ingress.ts";
 import type { Mount } from "../../model/mounts.ts";
 import type { AutoscaleSpec, ContainerSpec, PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
 import type { UpdateStrategy } from "../../model/update-policy.ts";
@@ -204,7 +204,7 @@ function formatStrategy(value: unknown): string {
   return `${rest.kind} of ${canarySize}, weight ${weight}, ${promotionText}`;
 }
 
-/** Returns text like "ingress +shop.example.com/ ~api.example.com/", with a note if the change needs a proxy reload. */
+/** Returns text like "ingress +shop.example.com/ ~api.example.com/". */
 function describeIngressChanges(before: unknown, after: unknown): string {
   const [left, right] = [routesByKey(before), routesByKey(after)];
   const changedKeys = [...new Set([...left.keys(), ...right.keys()])]
@@ -215,18 +215,13 @@ function describeIngressChanges(before: unknown, after: unknown): string {
     return `${left.has(key) ? (right.has(key) ? "~" : "-") : "+"}${host}${path}`;
   });
   const omittedNote = changedKeys.length > MAX_LISTED ? ` and ${changedKeys.length - MAX_LISTED} more` : "";
-  return `ingress ${listed.join(" ")}${omittedNote}${reloadNote(changedKeys.flatMap((key) => right.get(key) ?? []))}`;
+  return `ingress ${listed.join(" ")}${omittedNote}`;
 }
 
 /** Describes the routes of a new service. */
 export function renderRoutes(routes: readonly IngressSpec[]): readonly string[] {
   if (routes.length === 0) return [];
-  return [`ingress ${routes.map(({ host, path }) => `${host}${path}`).join(" ")}${reloadNote(routes)}`];
-}
-
-/** Returns a note if any of these routes needs a reload of the ingress proxies, otherwise an empty string. */
-function reloadNote(routes: readonly IngressSpec[]): string {
-  return routes.some(needsReload) ? " (applied when the ingress proxies reload, within a minute)" : "";
+  return [`ingress ${routes.map(({ host, path }) => `${host}${path}`).join(" ")}`];
 }
 
 function routesByKey(value: unknown): ReadonlyMap<string, IngressSpec> {

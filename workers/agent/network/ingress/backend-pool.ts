@@ -3,6 +3,7 @@
 // the route needs more servers. A new backend requires a reload. A backend's name identifies its configuration, so a
 // running backend with that name is always up to date. Pure.
 
+import type { TrustedProxies } from "../../../../src/core/model/ingress.ts";
 import type { BackendInput } from "./render-backend.ts";
 
 export type Backend = {
@@ -25,6 +26,7 @@ export type GlobalSettings = {
   readonly isLogged: boolean;
   /** The proxy also listens on IPv6. Unlike the other settings, this one never stays on for longer than it is wanted. */
   readonly hasIpv6?: boolean;
+  readonly trusted?: TrustedProxies | undefined;
 };
 
 export type BackendPool = {

@@ -1,5 +1,5 @@
 // Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there are HTTP routes
-// or ACME challenges, and applies changes at run time. Changes that need a reload are applied at most once a minute. A
+// or ACME challenges, and applies changes at run time. Other changes need a reload, and reloads are limited. A
 // problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
 // backends at run time, so routes get their backends from a pool that includes spare backends.
 
@@ -8,8 +8,9 @@ import type { Log } from "../../../../src/ports/log.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { deepEqual } from "../../../../src/core/model/canonical.ts";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
-import { needsReload, routeKey, WAITS_FOR_RELOAD } from "../../../../src/core/model/ingress.ts";
+import { needsReload, routeKey, type TrustedProxies, WAITS_FOR_RELOAD } from "../../../../src/core/model/ingress.ts";
 import type { NodeTrafficStats } from "../../../../src/core/model/traffic-stats.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./dashboard-backend.ts";
@@ -45,16 +46,17 @@ import {
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
 
 /**
- * Minimum time between reloads. A reload affects clients with open connections, so changes within this interval share
- * one reload.
+ * A reload leaves a process behind for as long as it has connections, so reloads are limited. A node earns one in each
+ * interval, and saves up to MAX_SAVED_RELOADS. So a person's changes apply at once, and a loop gets one a minute.
  */
-export const MIN_RELOAD_INTERVAL_MS = 60_000;
+export const RELOAD_INTERVAL_MS = 60_000;
+export const MAX_SAVED_RELOADS = 20;
 /** How often the rules that open ports 80 and 443 in the host's firewall are reapplied. */
 const OPEN_PORTS_INTERVAL_MS = 600_000;
 /** How long HAProxy's new worker process may take to respond after a reload is requested. */
 const RELOAD_TIMEOUT_MS = 15_000;
 const RELOAD_POLL_MS = 50;
-/** How long a host's shutdown waits for open connections. HAProxy closes the idle ones within ten seconds. */
+/** How long a host's shutdown waits for open connections. HAProxy ends the busy ones within ten seconds. */
 const FINISH_TIMEOUT_MS = 12_000;
 const FINISH_POLL_MS = 250;
 const RELOAD_FAILED = "the ingress proxy did not reload in time: the previous settings still apply";
@@ -97,9 +99,10 @@ export class IngressController implements NetworkController {
   #startError: string | undefined;
   #servicesAwaitingReload: readonly ServiceId[] = [];
   #pool: BackendPool | undefined;
-  #reloadedAtMs: number | undefined;
+  /** The time from which the next reload is allowed. */
+  #reloadDueMs = Number.NEGATIVE_INFINITY;
+  #trusted: TrustedProxies | undefined;
   #hasReloadFailed = false;
-  #isFinishing = false;
   /** Whether the proxy is to listen on IPv6. */
   #hasIpv6 = false;
   #portsOpenedAtMs = Number.NEGATIVE_INFINITY;
@@ -144,14 +147,22 @@ export class IngressController implements NetworkController {
     return this.#appliedView !== undefined;
   }
 
-  /** A balancer that forwards TCP keeps its clients' connections after a failed check. They end between two requests. */
+  /**
+   * A balancer that forwards TCP keeps its clients' connections after a failed check. A reload ends each of them with
+   * its next answer. A soft stop would also close the sockets of the second pass.
+   */
   async finishRequests(): Promise<void> {
     const { unit, clock } = this.#context;
-    this.#isFinishing = true;
     const deadlineMs = clock.bootMs() + FINISH_TIMEOUT_MS;
     try {
-      await unit.stopSoftly();
-      while (clock.bootMs() < deadlineMs && (await unit.isActive())) await clock.sleep(FINISH_POLL_MS);
+      const previousPid = (await this.#proxy.workers())?.currentPid;
+      if (previousPid === undefined) return;
+      await this.#queue.run(() => unit.signalReload());
+      while (clock.bootMs() < deadlineMs) {
+        await clock.sleep(FINISH_POLL_MS);
+        const workers = await this.#proxy.workers().catch(() => undefined);
+        if (workers?.oldPids.length === 0 && workers.currentPid !== previousPid) return;
+      }
     } catch (error) {
       this.#addAndLogProblem(reasonOf(error));
     }
@@ -251,7 +262,6 @@ export class IngressController implements NetworkController {
    * removed server, because that is the only failure that must delay a task's shutdown.
    */
   async #apply(view: NetworkView): Promise<void> {
-    if (this.#isFinishing) return;
     const fullConfig = proxyConfig(view);
     this.#problems = [];
     this.#startError = undefined;
@@ -259,6 +269,9 @@ export class IngressController implements NetworkController {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
       this.#decideIpv6(view, this.#pool ?? (await this.#loadPool()));
+      // An admin's change of the trusted addresses never waits for a reload.
+      if (!deepEqual(this.#trusted, view.mesh.trustedProxies)) this.#reloadDueMs = Number.NEGATIVE_INFINITY;
+      this.#trusted = view.mesh.trustedProxies;
       await this.#applyConfig(fullConfig);
       await this.#openPorts();
       this.#appliedView = view;
@@ -287,7 +300,7 @@ export class IngressController implements NetworkController {
       );
     this.#hasIpv6 = isWanted && conflicts.length === 0;
     // Ports that the user has closed must not stay open until the next reload is due.
-    if (this.#hasIpv6 !== hadIpv6) this.#reloadedAtMs = undefined;
+    if (this.#hasIpv6 !== hadIpv6) this.#reloadDueMs = Number.NEGATIVE_INFINITY;
   }
 
   /**
@@ -323,7 +336,7 @@ export class IngressController implements NetworkController {
   async #sync(workers: Workers, target: SyncTarget): Promise<SyncResult> {
     const result = await this.#proxy.sync(workers, target);
     for (const problem of result.errors) this.#addProblem(problem);
-    this.#servicesAwaitingReload = result.servicesWithoutBackend;
+    this.#servicesAwaitingReload = result.servicesAwaitingReload;
     return result;
   }
 
@@ -387,6 +400,7 @@ export class IngressController implements NetworkController {
     return planBackendPool(await this.#loadPool(), requests, signatureOf(DEFAULT_BACKEND_INPUT), signatureOf, {
       ...globalSettingsFor(config.routes),
       hasIpv6: this.#hasIpv6,
+      trusted: this.#trusted,
     });
   }
 
@@ -459,7 +473,7 @@ export class IngressController implements NetworkController {
     }
     try {
       await this.#context.unit.start();
-      this.#reloadedAtMs = undefined;
+      this.#reloadDueMs = Number.NEGATIVE_INFINITY;
     } catch (error) {
       this.#startError = `the ingress proxy failed to start: ${reasonOf(error)}`;
       this.#addProblem(`HTTP routes are not served on this node: ${reasonOf(error)}`);
@@ -483,7 +497,7 @@ export class IngressController implements NetworkController {
 
   async #reloadWhenDue(target: SyncTarget, pendingRoutes: readonly string[]): Promise<void> {
     const { clock } = this.#context;
-    const delayMs = this.#reloadedAtMs === undefined ? 0 : this.#reloadedAtMs + MIN_RELOAD_INTERVAL_MS - clock.bootMs();
+    const delayMs = this.#reloadDueMs - clock.bootMs();
     if (delayMs <= 0) return await this.#reload(target);
     const routesNeedingReload = target.config.routes.filter(
       ({ key, spec }) => pendingRoutes.includes(key) && needsReload(spec),
@@ -507,7 +521,9 @@ export class IngressController implements NetworkController {
   async #reload(target: SyncTarget): Promise<void> {
     const { unit, clock, log } = this.#context;
     const previousWorkerPid = (await this.#proxy.workers())?.currentPid;
-    this.#reloadedAtMs = clock.bootMs();
+    const savedSinceMs = Math.max(this.#reloadDueMs, clock.bootMs() - (MAX_SAVED_RELOADS - 1) * RELOAD_INTERVAL_MS);
+    // A reload that fails is not repeated at once.
+    this.#reloadDueMs = clock.bootMs() + RELOAD_INTERVAL_MS;
     log.info("reloading the ingress proxy", { routes: target.config.routes.length });
     this.#hasReloadFailed = true;
     await unit.reload();
@@ -520,6 +536,7 @@ export class IngressController implements NetworkController {
       });
       if (workers?.currentPid !== undefined && workers.currentPid !== previousWorkerPid) {
         this.#hasReloadFailed = false;
+        this.#reloadDueMs = savedSinceMs + RELOAD_INTERVAL_MS;
         await this.#sync(workers, target);
         return;
       }

@@ -2,12 +2,13 @@
 // servers are enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
 
 import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
-import { HTTPS_BACKEND, WRITES_BACKEND } from "./render-config.ts";
+import { HTTPS_BACKEND } from "./render-config.ts";
+import { SECOND_PASS_BACKENDS } from "./render-second-pass.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
 import type { ProxyServer } from "./proxy-config.ts";
 
 /** The backends whose server is a Unix socket and never changes. */
-const FIXED_BACKENDS: ReadonlySet<string> = new Set([HTTPS_BACKEND, WRITES_BACKEND, DASHBOARD_BACKEND]);
+const FIXED_BACKENDS: ReadonlySet<string> = new Set([HTTPS_BACKEND, ...SECOND_PASS_BACKENDS, DASHBOARD_BACKEND]);
 
 export type ServerCommands = {
   readonly backend: string;

@@ -98,13 +98,13 @@ export class ProxyUnit {
     await runOrThrow(this.#run, "reload the ingress proxy", ["systemctl", "reload", INGRESS_UNIT]);
   }
 
-  /** Tells the proxy to close its ports, and to exit when it has answered its open requests. */
-  async stopSoftly(): Promise<void> {
-    await runOrThrow(this.#run, "stop the ingress proxy", [
+  /** Reloads the proxy while the host shuts down, when systemd refuses `reload`. */
+  async signalReload(): Promise<void> {
+    await runOrThrow(this.#run, "reload the ingress proxy", [
       "systemctl",
       "kill",
       "--kill-who=main",
-      "--signal=USR1",
+      "--signal=USR2",
       INGRESS_UNIT,
     ]);
   }

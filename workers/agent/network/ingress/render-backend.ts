@@ -16,6 +16,18 @@ import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
  */
 export const ROUTE_HAS_FLAG = "var(txn.route) -m sub";
 
+/** The address of a request's client (see render-client.ts). */
+export const CLIENT_ADDRESS = "req.hdr_ip(x-forwarded-for)";
+/** Requests at this socket are writes that a task has left unanswered (see render-second-pass.ts). */
+export const FAILED_SOCKET = "failed";
+/** Older versions hold back the last bytes of each piece that they compress. */
+export const FLUSHES_COMPRESSION = "version_atleast(2.9)";
+export const COMPRESSION: readonly string[] = [
+  "compression algo gzip",
+  "compression type text/html text/plain text/css text/javascript text/xml text/csv text/markdown image/svg+xml",
+  "compression type application/json application/javascript application/xml application/rss+xml application/atom+xml",
+];
+
 type BackendOptions = IngressOptions & Pick<ProxyRoute["spec"], "sleepsLightly">;
 
 /** The route's options, and the other route fields that a backend's configuration depends on. */
@@ -53,12 +65,17 @@ export function backendInput({ spec, key }: Pick<ProxyRoute, "spec" | "key">): B
 export function renderBackendBody(input: BackendInput, hash: (text: string) => string): readonly string[] {
   const { options } = input;
   if (options.protocol === "tcp") return renderTcpBody(options);
+  // The target of a redirect applies the other options.
+  if (options.redirectTo !== undefined)
+    return [`http-request redirect prefix %[req.hdr(x-forwarded-proto)]://${options.redirectTo} code 308`];
   return [
+    `http-request return status 502 default-errorfiles if { so_name -m str ${FAILED_SOCKET} }`,
     ...renderAccessRules(options),
     `http-request return status 503 content-type text/html hdr Retry-After 60 string ${quoteWord(options.maintenancePage ?? DEFAULT_MAINTENANCE_PAGE)} if { ${ROUTE_HAS_FLAG} +m }`,
     ...renderLimits(options),
     ...renderRewrites(input),
     ...renderStickyCookie(input, hash),
+    ...(options.compress === true ? [`.if ${FLUSHES_COMPRESSION}`, ...COMPRESSION, ".endif"] : []),
     `timeout server ${toInteger(options.responseTimeoutMs ?? DEFAULT_RESPONSE_TIMEOUT_MS)}ms`,
     `timeout tunnel ${toInteger(options.tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`,
     ...Object.entries(options.errorPages ?? {})
@@ -82,7 +99,7 @@ function renderTcpBody(options: BackendOptions): readonly string[] {
   const timeout = `${toInteger(tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`;
   return [
     "mode tcp",
-    ...renderAddressRules("tcp-request content reject", allow, deny),
+    ...renderAddressRules("tcp-request content reject", "src", allow, deny),
     `tcp-request content reject if { ${ROUTE_HAS_FLAG} +m }`,
     "retry-on conn-failure",
     `timeout server ${timeout}`,
@@ -94,12 +111,18 @@ function renderTcpBody(options: BackendOptions): readonly string[] {
 /** Maximum number of addresses per line. HAProxy allows at most 64 words per line. */
 const ADDRESSES_PER_LINE = 50;
 
-/**
- * Renders the rules that reject addresses in `deny` and addresses missing from `allow`. A long list is split into
- * several ACL lines of the same name, which HAProxy combines.
- */
+/** Splits a long list into several ACL lines of the same name, which HAProxy combines. */
+export function renderAddressAcl(nameAndSample: string, addresses: readonly string[]): readonly string[] {
+  const lines: string[] = [];
+  for (let index = 0; index < addresses.length; index += ADDRESSES_PER_LINE)
+    lines.push(`acl ${nameAndSample} ${addresses.slice(index, index + ADDRESSES_PER_LINE).join(" ")}`);
+  return lines;
+}
+
+/** Renders the rules that reject addresses in `deny` and addresses missing from `allow`. */
 function renderAddressRules(
   rejectAction: string,
+  client: string,
   allow: readonly string[] | undefined,
   deny: readonly string[] | undefined,
 ): readonly string[] {
@@ -109,11 +132,7 @@ function renderAddressRules(
   ];
   return lists.flatMap(({ name, when, addresses = [] }) => {
     if (addresses.length === 0) return [];
-    if (addresses.length <= ADDRESSES_PER_LINE) return [`${rejectAction} ${when} { src ${addresses.join(" ")} }`];
-    const lines: string[] = [];
-    for (let index = 0; index < addresses.length; index += ADDRESSES_PER_LINE)
-      lines.push(`acl ${name} src ${addresses.slice(index, index + ADDRESSES_PER_LINE).join(" ")}`);
-    return [...lines, `${rejectAction} ${when} ${name}`];
+    return [...renderAddressAcl(`${name} ${client}`, addresses), `${rejectAction} ${when} ${name}`];
   });
 }
 
@@ -128,7 +147,7 @@ function toInteger(amount: number): number {
  */
 function renderAccessRules({ allow, deny, users }: IngressOptions): readonly string[] {
   return [
-    ...renderAddressRules("http-request deny deny_status 403", allow, deny),
+    ...renderAddressRules("http-request deny deny_status 403", CLIENT_ADDRESS, allow, deny),
     ...(users === undefined ? [] : ["http-request auth realm davit unless { http_auth(@users) }"]),
     ...(users === undefined ? [] : ["http-request del-header Authorization"]),
   ];
@@ -156,7 +175,7 @@ export function renderCounterPeers(runtimeDirectory: string): string {
 export function renderRateLimit(requests: number, perMs: number): readonly string[] {
   return [
     `stick-table type ipv6 size 100k expire ${perMs * 2}ms peers ${COUNTER_PEERS} store http_req_rate(${perMs}ms)`,
-    "http-request track-sc0 src,ipmask(32,64)",
+    `http-request track-sc0 ${CLIENT_ADDRESS},ipmask(32,64)`,
     `http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${requests} }`,
   ];
 }

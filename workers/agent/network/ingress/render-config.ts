@@ -2,9 +2,10 @@
 // the current servers, so the proxy can be restarted without the agent's help. Pure.
 
 import type { GlobalSettings, BackendPool } from "./backend-pool.ts";
-import { DASHBOARD_BACKEND, DASHBOARD_BACKEND_SECTION } from "./dashboard-backend.ts";
+import { DASHBOARD_BACKEND_SECTION } from "./dashboard-backend.ts";
 import {
   backendInput,
+  CLIENT_ADDRESS,
   DEFAULT_BACKEND_INPUT,
   LOCAL_PEER,
   renderBackendBody,
@@ -13,6 +14,8 @@ import {
   renderUserList,
   ROUTE_HAS_FLAG,
 } from "./render-backend.ts";
+import { renderClientHeaders, renderTrust } from "./render-client.ts";
+import { INTERNAL_HOP_TIMEOUT, renderBackendChoice, renderSecondPass } from "./render-second-pass.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
 
 export type IngressPaths = {
@@ -44,21 +47,26 @@ export const HTTPS_BACKEND = "davit-https";
  * source address (PROXY protocol). The socket is therefore a file with permissions, not an abstract socket.
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
-/** The name of the backend that sends requests such as POST through the proxy a second time (see `renderWritesHop`). */
-export const WRITES_BACKEND = "davit-writes";
-/** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
-const INTERNAL_HOP_TIMEOUT = "24d";
 /**
- * The number of reloads after which an old worker and its connections are stopped. Reloads are at least a minute apart.
+ * The number of reloads after which an old worker and its connections are stopped. That many take at least an hour.
  * Old workers have no time limit. A limit of an hour, for example, would cut a long-lived database connection an hour
  * after an unrelated change.
  */
-const MAX_WORKER_RELOADS = 60;
+const MAX_WORKER_RELOADS = 80;
+/**
+ * An overloaded task drops new connections, and looks like a dead one. Many short attempts wait for the former, and
+ * still leave the latter after a second.
+ */
+const RETRIES = 14;
 /**
  * Parsed by access-log.ts: client, service, host, request, status, bytes, ms to the first byte, total ms, the
  * container's address.
  */
-const LOG_FORMAT = `  log-format '%ci %[var(txn.route),field(3,|)] "%[var(txn.host),json(utf8s)]" %{+Q}r %ST %B %Tr %Ta %si:%sp'`;
+const LOG_FORMAT = `  log-format '%[var(txn.client)] %[var(txn.route),field(3,|)] "%[var(txn.host),json(utf8s)]" %{+Q}r %ST %B %Tr %Ta %si:%sp'`;
+
+const HAS_ROUTE = "{ var(txn.route) -m found }";
+/** Most requests: a GET over HTTPS, to a route with no flag but the redirect. */
+const IS_PLAIN_READ = `{ method GET } { ssl_fc } { ${ROUTE_HAS_FLAG} |-+r| } !{ stopping }`;
 
 /** Returns the global settings that these routes need. */
 export function globalSettingsFor(routes: readonly Pick<ProxyRoute, "spec">[]): GlobalSettings {
@@ -75,7 +83,7 @@ export function globalSettingsFor(routes: readonly Pick<ProxyRoute, "spec">[]): 
  */
 export function renderGlobalSections(
   { directory, runtimeDirectory }: IngressPaths,
-  { hasTcp, isLogged, hasIpv6 = false }: GlobalSettings,
+  { hasTcp, isLogged, hasIpv6 = false, trusted }: GlobalSettings,
   signature?: string,
 ): string {
   const routesMapPath = `${directory}/${ROUTES_MAP}`;
@@ -92,8 +100,11 @@ defaults
   log global
   option dontlognull
   option http-keep-alive
+.if version_atleast(2.6)
+  option idle-close-on-response
+.endif
   option redispatch 1
-  retries 3
+  retries ${RETRIES}
   retry-on conn-failure empty-response
   balance random
   timeout connect 1s
@@ -106,26 +117,13 @@ defaults
 frontend davit
 ${renderBinds(80, hasIpv6)}
 ${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
-${isLogged ? LOG_FORMAT : "  no log"}
-${renderHealthCheck(runtimeDirectory)}
-  http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
-${renderRouteLookup(routesMapPath, isLogged)}
-${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r }
-  http-request del-header Forwarded
-  http-request set-header X-Forwarded-For %[src]
-  http-request set-header X-Forwarded-Host %[req.hdr(host)]
-  http-request set-header X-Forwarded-Port %[dst_port]
-  http-request set-header X-Forwarded-Proto https if { ssl_fc }
-  http-request set-header X-Forwarded-Proto http unless { ssl_fc }
-  http-request disable-l7-retry unless { method GET HEAD OPTIONS }
-  acl is_write method POST PUT PATCH DELETE
-  acl is_direct http_first_req
-  acl is_direct ${ROUTE_HAS_FLAG} +2
-  acl is_direct var(txn.route) -m beg ${DASHBOARD_BACKEND}|
-${isLogged ? "  http-request set-log-level silent if is_write !is_direct\n" : ""}  use_backend ${WRITES_BACKEND} if is_write !is_direct
-  use_backend %[var(txn.route),field(1,|)]
+${indented(renderTrust(trusted))}${renderHealthCheck(runtimeDirectory)}
+${indented(renderClientHeaders(trusted))}  http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
+${renderRouteRules(routesMapPath, isLogged, IS_PLAIN_READ)}
+${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r } !{ req.hdr(x-forwarded-proto) -m str https }
+${renderBackendChoice(isLogged)}
 
-${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogged)}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket, hasIpv6)}` : ""}`;
+${renderSecondPass(runtimeDirectory, renderRouteRules(routesMapPath, isLogged, HAS_ROUTE))}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket, hasIpv6, trusted)}` : ""}`;
 }
 
 /** Renders the answer to a load balancer's checks. They often have no host name, and are never logged. */
@@ -148,29 +146,20 @@ function renderProcessSettings(signature: string | undefined): string {
 }
 
 /**
- * Renders a second pass through the proxy, which keeps clients from repeating a request that a task may have carried
- * out. If a task closes its connection without an answer, HAProxy answers 502 only to the first request of an HTTP/1
- * connection. Otherwise it closes the connection or sends REFUSED_STREAM, and clients repeat even a POST. No HAProxy
- * setting changes this behaviour, so each POST, PUT, PATCH or DELETE is forwarded as the first request of a new
- * internal connection. Routes with HTTP/2 to their tasks are left out, because HTTP/1 cannot carry gRPC.
+ * Renders the rules with which both passes find a request's route, and log the request if the route asks for it.
+ * Requests that meet `isDone` after the first lookup skip the frontend's remaining rules, unless some route is logged.
  */
-function renderWritesHop(routesMapPath: string, socket: string, isLogged: boolean): string {
-  return `backend ${WRITES_BACKEND}
-  option http-server-close
-  http-reuse never
-  retry-on conn-failure
-  timeout server ${INTERNAL_HOP_TIMEOUT}
-  server writes ${socket} send-proxy-v2
+function renderRouteRules(routesMapPath: string, isLogged: boolean, isDone: string): string {
+  const lookup = renderRouteLookup(routesMapPath, isLogged, isDone);
+  if (!isLogged) return `  no log\n${lookup}`;
+  return `${LOG_FORMAT}
+  http-request set-var(txn.client) ${CLIENT_ADDRESS}
+${lookup}
+  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }`;
+}
 
-frontend ${WRITES_BACKEND}-in
-  bind ${socket} mode 600 user haproxy accept-proxy
-  option http-server-close
-  timeout client ${INTERNAL_HOP_TIMEOUT}
-${isLogged ? LOG_FORMAT : "  no log"}
-${renderRouteLookup(routesMapPath, isLogged)}
-${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }\n` : ""}  http-request disable-l7-retry
-  use_backend %[var(txn.route),field(1,|)]
-`;
+function indented(lines: readonly string[]): string {
+  return lines.map((line) => `  ${line}\n`).join("");
 }
 
 /** IPv6 has a socket of its own. On a shared one, IPv4 clients would appear with addresses such as ::ffff:192.0.2.1. */
@@ -183,13 +172,13 @@ function renderBinds(port: number, hasIpv6: boolean, options = ""): string {
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
  * could bypass the route's password. With access logging, the host variable is always set.
  */
-function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean): string {
-  const unlessFound = "unless { var(txn.route) -m found }";
+function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean, isDone: string): string {
+  const unlessFound = `unless ${HAS_ROUTE}`;
   return `  http-request deny deny_status 400 if { hdr(host) -m sub / }
   http-request deny deny_status 400 if { path_sub % } !{ path,url_dec -m found }
   http-request deny deny_status 400 if { path_sub /. %2 } { path,url_dec -m reg (^|/)[.][.]?(/|$) }
   http-request set-var(txn.route) base,concat(/),map_beg(${routesMapPath}) unless { base_sub % // }
-  http-request set-var(txn.host) hdr(host),field(1,:),lower,rtrim(.)${hasAccessLog ? "" : ` ${unlessFound}`}
+${hasAccessLog ? "" : `  http-request allow if ${isDone}\n`}  http-request set-var(txn.host) hdr(host),field(1,:),lower,rtrim(.)${hasAccessLog ? "" : ` ${unlessFound}`}
   http-request set-var(txn.path) path,url_dec,regsub(//+,/,g) ${unlessFound}
   http-request set-var(txn.route) var(txn.host),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
   http-request set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
@@ -197,12 +186,17 @@ function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean): string
 }
 
 /** Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend. */
-function renderPassthroughFrontend(routesMapPath: string, internalSocket: string, hasIpv6: boolean): string {
+function renderPassthroughFrontend(
+  routesMapPath: string,
+  internalSocket: string,
+  hasIpv6: boolean,
+  trusted: GlobalSettings["trusted"],
+): string {
   return `frontend davit-tcp
   mode tcp
   no log
 ${renderBinds(443, hasIpv6)}
-  tcp-request inspect-delay 5s
+${indented(renderTrust(trusted))}  tcp-request inspect-delay 5s
   tcp-request content set-var(txn.host) req.ssl_sni,lower
   tcp-request content set-var(txn.route) var(txn.host),concat(/),map_str(${routesMapPath})
   tcp-request content set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(/),map_str(${routesMapPath}) unless { var(txn.route) -m found }

@@ -53,8 +53,8 @@ export type SyncTarget = {
 export type SyncResult = {
   /** Keys of the routes that need a reload. */
   readonly routesNeedingReload: readonly string[];
-  /** The services that have a route which answers 404 until that reload. */
-  readonly servicesWithoutBackend: readonly ServiceId[];
+  /** The services of those routes. */
+  readonly servicesAwaitingReload: readonly ServiceId[];
   /** Whether the running proxy's global settings differ from the target's. */
   readonly hasOutdatedSettings: boolean;
   /** Messages for the commands that HAProxy rejected. Everything else was applied. */
@@ -113,9 +113,10 @@ export class RunningProxy {
     for (const worker of oldPids) await this.#syncOldWorker(worker, target, errors);
     const { routes } = target.config;
     const plannedBackends = backendNamesByRoute(target.pool, routes);
+    const waiting = routes.filter(({ key }) => backends.get(key) !== plannedBackends.get(key));
     return {
-      routesNeedingReload: routes.map(({ key }) => key).filter((key) => backends.get(key) !== plannedBackends.get(key)),
-      servicesWithoutBackend: routes.filter(({ key }) => !backends.has(key)).map(({ serviceId }) => serviceId),
+      routesNeedingReload: waiting.map(({ key }) => key),
+      servicesAwaitingReload: waiting.map(({ serviceId }) => serviceId),
       hasOutdatedSettings: infoField(info, "description") !== target.settingsSignature,
       errors,
     };

@@ -1,0 +1,51 @@
+// Defines the command that replaces the list of load balancers which may name their clients to the ingress. Pure.
+
+import { clusterOf, nodeNamesBelowProtocol } from "../facts/nodes.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { DavitError } from "../model/errors.ts";
+import { addressProblems, type TrustedProxies } from "../model/ingress.ts";
+import { overlaps } from "../model/ip-address.ts";
+import type { State } from "../model/world.ts";
+import { FIRST_PROTOCOL_WITH_TRUSTED_PROXIES } from "../protocol/agent-features.ts";
+import { ChangeSet } from "./change-set.ts";
+import type { Command } from "./command.ts";
+
+export function setTrustedProxies(input: TrustedProxies): Command<undefined> {
+  return (state) => {
+    const { trustedProxies: previous, ...cluster } = clusterOf(state);
+    const addresses = [...new Set(input.addresses)];
+    const next = addresses.length === 0 && !input.proxyProtocol ? undefined : { ...input, addresses };
+    if (next !== undefined) checkCanTrust(state, addresses);
+    const changeSet = new ChangeSet();
+    if (deepEqual(previous, next)) return changeSet.finish(undefined);
+    changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, ...(next && { trustedProxies: next }) } });
+    changeSet.addEvent({
+      type: "cluster.trust_changed",
+      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
+      message: `the ingress trusts ${addresses.join(", ") || "no load balancer"}${input.proxyProtocol ? ", with the PROXY protocol" : ""}`,
+    });
+    return changeSet.finish(undefined);
+  };
+}
+
+function checkCanTrust(state: State, addresses: readonly string[]): void {
+  const { addressPool } = clusterOf(state);
+  const hint = "name only the addresses from which your load balancer connects";
+  for (const address of addresses) {
+    if (/\/0+$/.test(address))
+      throw new DavitError("invalid_input", `cannot trust ${address}: every client could choose its address`, { hint });
+    if (overlaps(address, addressPool))
+      throw new DavitError(
+        "invalid_input",
+        `cannot trust ${address}: containers have addresses in ${addressPool}, and could pose as any client`,
+        { hint },
+      );
+  }
+  const [problem] = addressProblems("the trusted list", addresses);
+  if (problem !== undefined) throw new DavitError("invalid_input", problem, { hint });
+  const olderNodes = nodeNamesBelowProtocol(state, FIRST_PROTOCOL_WITH_TRUSTED_PROXIES).join(", ");
+  if (olderNodes !== "")
+    throw new DavitError("not_supported", `cannot trust a load balancer: the agent on ${olderNodes} is too old`, {
+      hint: "run davit upgrade",
+    });
+}

@@ -1,0 +1,98 @@
+// Renders the backends that send a request through the proxy a second time, and the rules that choose them. Pure.
+//
+// If a task closes a kept connection without an answer, HAProxy closes the client's too, or sends REFUSED_STREAM, and
+// clients then repeat even a POST. No setting changes that, but a second pass turns it into status 502. The pass also
+// lets an old worker hand its requests to the new one, and keeps old versions from compressing streams.
+
+import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
+import { COMPRESSION, FAILED_SOCKET, FLUSHES_COMPRESSION, ROUTE_HAS_FLAG } from "./render-backend.ts";
+
+const WRITES_BACKEND = "davit-writes";
+const BUSY_BACKEND = "davit-busy-writes";
+const COMPRESS_BACKEND = "davit-compress";
+export const SECOND_PASS_BACKENDS: readonly string[] = [WRITES_BACKEND, BUSY_BACKEND, COMPRESS_BACKEND];
+/** The largest timeout that HAProxy accepts, so an internal hop never closes an idle connection first. */
+export const INTERNAL_HOP_TIMEOUT = "24d";
+/**
+ * Above this rate, a route's writes share connections. Below it they gain little, and a task could close a connection
+ * for being idle just as a write is sent.
+ */
+export const BUSY_WRITES_PER_SECOND = 100;
+/** HAProxy retries only a request that fits into its buffer of 16 KiB. */
+const IS_SMALL =
+  "{ req.hdr_val(content-length) le 4096 } { req.hdrs -m len le 6144 } { url -m len le 1024 } !{ req.hdr(expect) -m found }";
+
+/**
+ * Renders the last rules of the public frontend. The first request of a connection gets its 502 without help. Writes
+ * to tasks with HTTP/2 stay direct, because HTTP/1 cannot carry gRPC.
+ */
+export function renderBackendChoice(isLogged: boolean): string {
+  return `  acl is_write method POST PUT PATCH DELETE
+  acl is_dashboard var(txn.route) -m beg ${DASHBOARD_BACKEND}|
+  acl has_pass var(txn.pass) -m found
+  http-request set-var(txn.pass) str(${WRITES_BACKEND}) if is_write !{ http_first_req } !{ ${ROUTE_HAS_FLAG} +2 } !is_dashboard || { stopping } !is_dashboard
+.if version_atleast(2.6)
+  http-request track-sc1 var(txn.route) table ${BUSY_BACKEND} if has_pass
+  http-request set-var(txn.pass) str(${BUSY_BACKEND}) if has_pass !{ stopping } { sc_http_req_rate(1) gt ${BUSY_WRITES_PER_SECOND} } ${IS_SMALL}
+.endif
+.if ${FLUSHES_COMPRESSION}
+.else
+  http-request set-var(txn.pass) str(${COMPRESS_BACKEND}) if { ${ROUTE_HAS_FLAG} +z } { req.hdr(accept-encoding) -m sub gzip }
+.endif
+  http-request disable-l7-retry unless { method GET HEAD OPTIONS } || { var(txn.pass) -m str ${BUSY_BACKEND} }
+${isLogged ? "  http-request set-log-level silent if has_pass\n" : ""}  use_backend %[var(txn.pass)] if has_pass
+  use_backend %[var(txn.route),field(1,|)]`;
+}
+
+/**
+ * Renders the backends, and the frontend behind them. `routeRules` find a request's route. Only the proxy may connect
+ * to the sockets, because that frontend believes X-Forwarded-For.
+ *
+ * Busy writes use kept connections. If one closes, HAProxy retries at the only server with a weight, which answers 502
+ * and reaches no task. A stream is hidden from compression by a prefix of its type, because HAProxy decides before it
+ * runs the rules of the same pass.
+ */
+export function renderSecondPass(runtimeDirectory: string, routeRules: string): string {
+  const socket = (name: string): string => `unix@${runtimeDirectory}/${name}.sock`;
+  const bind = (name: string): string => `bind ${socket(name)} name ${name} mode 600 user haproxy`;
+  return `${renderFreshBackend(WRITES_BACKEND, socket("writes"))}
+
+${renderFreshBackend(COMPRESS_BACKEND, socket("compress"))}
+  ${COMPRESSION.join("\n  ")}
+  http-response replace-header Content-Type ^stream:(.*) \\1
+
+backend ${BUSY_BACKEND}
+  stick-table type string len 32 size 10k expire 2s store http_req_rate(1s)
+  option http-buffer-request
+  timeout http-request 60s
+  timeout server ${INTERNAL_HOP_TIMEOUT}
+  use-server kept if TRUE
+  server kept ${socket("kept")} weight 0
+  server failed ${socket(FAILED_SOCKET)} pool-max-conn 0
+
+frontend ${WRITES_BACKEND}-in
+  ${bind("writes")} accept-proxy
+  ${bind("compress")} accept-proxy
+  ${bind("kept")}
+  ${bind(FAILED_SOCKET)}
+  timeout client ${INTERNAL_HOP_TIMEOUT}
+  timeout http-keep-alive ${INTERNAL_HOP_TIMEOUT}
+  http-request disable-l7-retry unless { method GET HEAD OPTIONS }
+${routeRules}
+  http-response replace-header Content-Type (.*) stream:\\1 if { so_name -m str compress } !{ res.hdr(content-length) -m found }
+  use_backend %[var(txn.route),field(1,|)]
+`;
+}
+
+/** Renders a backend that makes each request the first of a new connection. */
+function renderFreshBackend(name: string, socket: string): string {
+  return `backend ${name}
+  option http-server-close
+  http-reuse never
+  retry-on conn-failure
+  timeout server ${INTERNAL_HOP_TIMEOUT}
+  timeout tunnel ${INTERNAL_HOP_TIMEOUT}
+  use-server h2 if { ${ROUTE_HAS_FLAG} +2 }
+  server h1 ${socket} send-proxy-v2
+  server h2 ${socket} send-proxy-v2 proto h2 weight 0`;
+}
