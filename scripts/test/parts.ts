@@ -91,6 +91,7 @@ export const PARTS: readonly Part[] = [
   lab("swarm", "swarm", "test/lab/swarm/*"),
   lab("apps", "apps", "test/lab/apps/*"),
   lab("quick-apps", "apps", "test/lab/apps/quick.*"),
+  lab("postgres", "postgres", "test/lab/postgres/*"),
   lab("kernel", "kernel", "test/lab/kernel/*"),
   program("chaos", "bun test/lab/chaos/main.ts --minutes 60", { needs: "lab" }),
   program("mutants", "bun scripts/sim-mutants.ts"),

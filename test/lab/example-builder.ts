@@ -3,7 +3,7 @@
 // `bun test/lab/example-builder.ts FOLDER…` only fills the cache, which is the one step that needs the internet.
 
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { CACHE } from "./conda-programs.ts";
 import type { Environment } from "./docker-programs.ts";
 import type { Lab } from "./lab.ts";
@@ -50,7 +50,11 @@ export async function exampleBuilder(lab: Lab, host: string, folder: string): Pr
     DOCKER_HOST: `unix://${lab.engineSocket(host)}`,
   };
   const path = "ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-  await runOrThrow([join(client, "docker"), "import", "--change", path, tar, image], { env, timeoutMs: TIMEOUT_MS });
+  const docker = (...argv: string[]): Promise<string> =>
+    runOrThrow([join(client, "docker"), ...argv], { env, timeoutMs: TIMEOUT_MS });
+  if ((await docker("images", "--quiet", basename(tar))) === "")
+    await docker("import", "--change", path, tar, basename(tar));
+  await docker("tag", basename(tar), image);
   return env;
 }
 

@@ -29,6 +29,7 @@ import notifications from "../../../docs/notifications.md" with { type: "text" }
 import oneAddress from "../../../docs/one-address.md" with { type: "text" };
 import oneWriter from "../../../docs/one-writer.md" with { type: "text" };
 import performance from "../../../docs/performance.md" with { type: "text" };
+import postgres from "../../../docs/postgres.md" with { type: "text" };
 import programs from "../../../docs/programs.md" with { type: "text" };
 import rollouts from "../../../docs/rollouts.md" with { type: "text" };
 import scheduling from "../../../docs/scheduling.md" with { type: "text" };
@@ -72,6 +73,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     "one-address": oneAddress,
     "one-writer": oneWriter,
     performance,
+    postgres,
     programs,
     rollouts,
     scheduling,

@@ -1,0 +1,108 @@
+// Deploys a copy of examples/postgres-ha on three hosts, of which two also run davit's coordinators, and asks Patroni
+// about its members.
+
+import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { waitUntil } from "../cluster.ts";
+import { exampleBuilder } from "../example-builder.ts";
+import type { Lab } from "../lab.ts";
+import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
+import { type CommandOptions, runOrThrow } from "../run-command.ts";
+import { LabStack } from "../stack.ts";
+
+const EXAMPLE = join(import.meta.dirname, "../../../examples/postgres-ha");
+const OVERRIDE = "compose.override.yaml";
+export const WAIT_MS = 240_000;
+
+type Status = {
+  readonly role: string;
+  readonly replication_state?: string;
+  readonly sync_standby?: boolean;
+  readonly patroni: { readonly name: string };
+};
+/** The members' hosts. */
+export type Roles = { readonly leader: string; readonly synchronous: string; readonly other: string };
+
+export class Database {
+  readonly cluster: PairCluster;
+  readonly stack: LabStack;
+  readonly folder: string;
+  hosts: readonly string[];
+
+  constructor(cluster: PairCluster) {
+    this.cluster = cluster;
+    this.stack = new LabStack(cluster, "postgres");
+    this.folder = join(cluster.lab.directory, "postgres-ha");
+    this.hosts = cluster.nodes;
+  }
+
+  get password(): string {
+    return readFileSync(join(this.folder, "passwords", "app"), "utf8");
+  }
+
+  /** Runs a command in the example's folder. Its words have no spaces. */
+  davit(command: string, options: CommandOptions = {}): Promise<string> {
+    return this.cluster.coordinator.must(command.split(" "), { cwd: this.folder, timeoutMs: 900_000, ...options });
+  }
+
+  async build(): Promise<void> {
+    await this.davit("deploy --build --timeout 10m", {
+      env: await exampleBuilder(this.cluster.lab, "n1", this.folder),
+    });
+  }
+
+  async statusOf(host: string): Promise<Status | undefined> {
+    try {
+      const init = { signal: AbortSignal.timeout(2_000), keepalive: false };
+      return (await (await fetch(`http://${this.cluster.lab.ip(host)}:8008/patroni`, init)).json()) as Status;
+    } catch {
+      return undefined;
+    }
+  }
+
+  async #roles(): Promise<Roles> {
+    const all = await Promise.all(this.hosts.map(async (host) => ({ host, ...(await this.statusOf(host)) })));
+    const replicas = all.filter((member) => member.replication_state === "streaming");
+    return {
+      leader: all.find(({ role }) => role === "primary")?.host ?? "",
+      synchronous: replicas.find((member) => member.sync_standby === true)?.host ?? "",
+      other: replicas.find((member) => member.sync_standby !== true)?.host ?? "",
+    };
+  }
+
+  /** Waits until any one host may fail again. */
+  async untilComplete(): Promise<Roles> {
+    await this.cluster.untilSettled();
+    let roles = await this.#roles();
+    await waitUntil("two replicas stream from a leader", WAIT_MS, async () => {
+      roles = await this.#roles();
+      return !Object.values(roles).includes("");
+    });
+    for (const service of ["etcd", "pg"]) await this.stack.untilHealthy(service, 3, this.hosts);
+    return roles;
+  }
+
+  /** Moves the leader to this host. Patroni hands over only to the synchronous replica. */
+  async leadFrom(host: string): Promise<void> {
+    const nameOf = async (member: string): Promise<string | undefined> => (await this.statusOf(member))?.patroni.name;
+    await waitUntil(`${host} leads`, WAIT_MS, async () => {
+      const { leader, synchronous } = await this.untilComplete();
+      if (leader === host) return true;
+      const action = synchronous === host ? "switchover --candidate" : "restart postgres";
+      await this.davit(`exec pg patronictl ${action} ${await nameOf(synchronous)} --force`);
+      return false;
+    });
+  }
+}
+
+export async function startDatabase(lab: Lab): Promise<Database> {
+  const database = new Database(await startPairCluster({ lab, nodes: 3 }));
+  const { folder } = database;
+  rmSync(folder, { recursive: true, force: true });
+  cpSync(EXAMPLE, folder, { recursive: true });
+  cpSync(join(import.meta.dirname, OVERRIDE), join(folder, OVERRIDE));
+  writeFileSync(join(folder, ".env"), "BACKUPS=n2:/srv/backups\n");
+  await runOrThrow([join(folder, "create-passwords")]);
+  await database.build();
+  return database;
+}
