@@ -230,7 +230,7 @@ function readStack(
     links,
   );
   if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
-  const allSpecs = withFunctions({ ...context, findBundle: input.findBundle }, services, activeServices);
+  const allSpecs = withFunctions({ ...context, findBundle: input.findBundle, merged }, services, activeServices);
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   const stack = {
     name,

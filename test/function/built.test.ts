@@ -147,6 +147,29 @@ test("a project is bundled if a package of its workspace must be compiled", asyn
   expect([problems, project?.asIs]).toEqual([[], undefined]);
 });
 
+test("the file of --env-file is not sent, and package.json may start with a byte order mark", async () => {
+  const files = { "package.json": "\uFEFF{}", "server.js": SERVER, "live.txt": "A=1" };
+  const { bundle } = await load(files, ".", { envFile: ["live.txt"] });
+  expect(
+    bundle?.project
+      ?.collectedEntries()
+      .map(({ path }) => path)
+      .sort(),
+  ).toEqual([".", "package.json", "server.js"]);
+});
+
+test("an old static export does not hide a newer server", async () => {
+  const root = writeProject({ ...manifest("next start", "next"), ".next/BUILD_ID": "", "out/index.html": "" });
+  expect((await prepareFunction(root, root, "auto")).summary).toContain("site in out");
+  utimesSync(join(root, "out/index.html"), 1, 1);
+  expect((await prepareFunction(root, root, "auto")).problems[0]?.message).toContain("cannot start 'next'");
+});
+
+test("a site that its start script serves as a single page gets a fallback page", async () => {
+  const { services } = await load({ ...manifest("serve -s dist"), "dist/index.html": "" }, ".");
+  expect(services[0]?.template.container.env[FILE_VARIABLES.fallback]).toBe("index.html");
+});
+
 test("an addon that cannot run is refused if the code imports it, and is otherwise named", async () => {
   const files = {
     ...PLAIN,

@@ -12,6 +12,7 @@ import { formatPathList } from "../spec/local-mounts.ts";
 import type { ServiceContext } from "../spec/service-context.ts";
 import { type ComposeNode, get, type MapNode, nonNull, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import { nodeAt } from "./function-defaults.ts";
 import { siteWarnings } from "./function-site.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
@@ -41,6 +42,8 @@ export type FileRequest = {
   readonly assets?: string | undefined;
   /** The function has a data folder, so the project's own `data` is left out. */
   readonly hasData: boolean;
+  /** The files from which the stack takes variables and secrets. */
+  readonly secretFiles?: readonly string[];
 };
 
 export type CollectedFiles = {
@@ -83,7 +86,7 @@ export type FunctionProject = {
  * value of `x-davit.function`.
  */
 export function withFiles(
-  context: ServiceContext,
+  context: ServiceContext & { readonly merged: MapNode },
   spec: ServiceSpec,
   { node, path }: { readonly node: ComposeNode; readonly path: string },
   project: FunctionProject,
@@ -91,7 +94,8 @@ export function withFiles(
   const { reader } = context;
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
-  const { entries, names, assets, packages, problems, warnings } = project.collect(request);
+  const secretFiles = secretFilesOf(context, context.merged);
+  const { entries, names, assets, packages, problems, warnings } = project.collect({ ...request, secretFiles });
   // Without these keys, an old release may have deployed the function. Uploading files would replace its tasks.
   if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
     if (names.length > 0 || problems.length > 0)
@@ -182,6 +186,16 @@ function mountsOf(
     });
   for (const target of caches.values()) mounts.push({ kind: "tmpfs", target, sizeBytes: CACHE_BYTES, mode: 0o1777 });
   return mounts;
+}
+
+function secretFilesOf({ directory, environment }: ServiceContext, merged: MapNode): readonly string[] {
+  const valuesOf = (section: string, key: string): readonly (ComposeNode | undefined)[] => {
+    const map = get(merged, section);
+    return map?.kind === "map" ? [...map.entries.keys()].map((name) => nodeAt(get(map, name), key)) : [];
+  };
+  return [...valuesOf("services", "env_file"), ...valuesOf("secrets", "file")]
+    .flatMap((node) => (node?.kind === "list" ? node.items.map((item) => nodeAt(item, "path") ?? item) : [node]))
+    .flatMap((node) => (node?.kind === "scalar" ? absolutePath(node.text, directory, environment["HOME"]) : []));
 }
 
 function readRequest(

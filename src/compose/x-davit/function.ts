@@ -54,7 +54,7 @@ export type Bundle = {
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
 export type FindBundle = (path: string, start: string | undefined) => Bundle | undefined;
 
-type Context = ServiceContext & { readonly findBundle: FindBundle | undefined };
+type Context = ServiceContext & { readonly findBundle: FindBundle | undefined; readonly merged: MapNode };
 
 /** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `activeServices` have the same order. */
 export function withFunctions(

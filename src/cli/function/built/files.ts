@@ -28,6 +28,7 @@ export type ServerFiles = {
   readonly imported: readonly InstalledPackage[];
   /** The packages that the code may need, even if package.json does not list them for production. */
   readonly mentioned: readonly InstalledPackage[];
+  readonly secretFiles: readonly string[];
   readonly hasData: boolean;
 };
 
@@ -138,7 +139,7 @@ class Walk {
     const { size, mode } = statSync(source);
     // A package of a workspace is the user's own folder, and may have private files too.
     if (!isInPackage(source)) {
-      if (isPrivateName(basename(source))) return;
+      if (isPrivateName(basename(source)) || this.#input.secretFiles.includes(source)) return;
       if (DATABASE_FILE.test(path) || this.#isKey(source, size)) return void this.withheld.push(path);
     }
     const read = (): Uint8Array => readFileSync(source);

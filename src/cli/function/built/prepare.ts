@@ -165,7 +165,11 @@ function collect({ root, server, own, written }: ServerProject, request: FileReq
     if (!request.findsFiles) throw new Error("the project runs from its files. Remove --files none, or files: false");
     const imported = server.framework === undefined ? own.packages : [];
     const mentioned = [...own.packages, ...packagesNamedBy(written)];
-    const files = collectServerFiles({ root, server, imported, mentioned, hasData: request.hasData }, named);
+    const secretFiles = (request.secretFiles ?? []).flatMap((path) => (existsSync(path) ? realpathSync(path) : []));
+    const files = collectServerFiles(
+      { root, secretFiles, server, imported, mentioned, hasData: request.hasData },
+      named,
+    );
     // Among the assets, only the files that were checked for server code may be sent.
     const checked = new Set(named.entries.map(({ path }) => path));
     const { assets } = named;

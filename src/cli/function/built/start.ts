@@ -1,7 +1,7 @@
 // Decides how a project starts: by the user's command, by its `start` script, or by the table of frameworks. It only
 // reads files.
 
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
 import { START_AUTO } from "../../../core/model/function-files.ts";
 import { folderContains } from "../files-rules.ts";
@@ -30,7 +30,7 @@ export function findStart(root: string, start: string, guess: string | undefined
   const { scripts = {}, dependencies, devDependencies } = readManifest(root);
   const names = { ...dependencies, ...devDependencies };
   const known = FRAMEWORKS.filter(({ packages }) => packages.some((name) => name in names));
-  const built = known.filter(({ file }) => existsSync(join(root, file)));
+  const built = findBuilds(root, known);
   const server = (program: Program, command: Command): Server => {
     const framework =
       built.find(({ file }) => file === program.entry) ?? built.find((row) => row.only === undefined && !isSite(row));
@@ -59,9 +59,18 @@ export function findStart(root: string, start: string, guess: string | undefined
   if (hasBuild && known[0] !== undefined) return missingBuild(known[0]);
   if (hasFinishedPage(root)) return { kind: "none" };
   const page = BUILD_FOLDERS.map((folder) => `${folder}/index.html`).find((file) => existsSync(join(root, file)));
-  if (page !== undefined && !mayExportHandler(guess)) return { kind: "site", framework: { packages: [], file: page } };
+  const isSinglePage = script.words.some((each) => ["-s", "--single"].includes(each));
+  if (page !== undefined && !mayExportHandler(guess))
+    return { kind: "site", framework: { packages: [], file: page, ...(isSinglePage && { isSinglePage }) } };
   if (program !== undefined) return server(program, script);
   return guessed || { kind: "none" };
+}
+
+/** Leaves out a static site that has remained from before the framework built a server. */
+function findBuilds(root: string, known: readonly Framework[]): readonly Framework[] {
+  const built = known.filter(({ file }) => existsSync(join(root, file)));
+  const timeOf = ({ file }: Framework): number => statSync(join(root, file)).mtimeMs;
+  return built.filter((row) => !isSite(row) || !built.some((other) => !isSite(other) && timeOf(other) > timeOf(row)));
 }
 
 function missingBuild({ file, needs }: Framework): Start {
