@@ -92,6 +92,7 @@ export const PARTS: readonly Part[] = [
   lab("apps", "apps", "test/lab/apps/*"),
   lab("quick-apps", "apps", "test/lab/apps/quick.*"),
   lab("postgres", "postgres", "test/lab/postgres/*"),
+  lab("web", "web", "test/lab/web/*"),
   lab("kernel", "kernel", "test/lab/kernel/*"),
   program("chaos", "bun test/lab/chaos/main.ts --minutes 60", { needs: "lab" }),
   program("mutants", "bun scripts/sim-mutants.ts"),

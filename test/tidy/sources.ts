@@ -5,6 +5,8 @@ import { join, relative } from "node:path";
 
 export const ROOT = join(import.meta.dirname, "..", "..");
 const IGNORED_FOLDERS = new Set(["node_modules", ".git", "dist", "coverage"]);
+/** These follow the conventions of their frameworks. */
+const WEB_PROJECTS = "test/lab/web/projects/";
 const TEXT =
   /\.(tsx?|css|html|mjs|sh|py|sql|md|json|ya?ml|cgi)$|(^|\/)(lab[a-z-]*|serve|run|LICENSE|\.npmrc|\.gitignore)$/;
 
@@ -14,7 +16,7 @@ export type Source = { readonly path: string; readonly text: string };
 export function sources(fits: (path: string) => boolean = () => true): readonly Source[] {
   return walk(ROOT)
     .map((path) => relative(ROOT, path))
-    .filter((path) => TEXT.test(path) && fits(path))
+    .filter((path) => TEXT.test(path) && !path.startsWith(WEB_PROJECTS) && fits(path))
     .map((path) => ({ path, text: readFileSync(join(ROOT, path), "utf8") }));
 }
 

@@ -1,0 +1,2 @@
+import { api } from "../../api.js";
+export const ALL = ({ request }) => api(request);

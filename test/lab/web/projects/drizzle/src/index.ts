@@ -1,0 +1,20 @@
+import { serve } from "@hono/node-server";
+import { serveStatic } from "@hono/node-server/serve-static";
+import { Hono } from "hono";
+import { csrf } from "hono/csrf";
+import { drizzle } from "drizzle-orm/libsql";
+import { migrate } from "drizzle-orm/libsql/migrator";
+import { notes } from "./schema.js";
+import { api } from "./api.js";
+const db = drizzle(process.env.DB_FILE_NAME ?? "file:local.db");
+await migrate(db, { migrationsFolder: "./drizzle" });
+const app = new Hono().use(csrf());
+app.get("/", async (c) => c.text("home rows=" + (await db.select().from(notes)).length));
+app.post("/form", async (c) => {
+  const n = String((await c.req.parseBody()).n);
+  await db.insert(notes).values({ n });
+  return c.text("got-" + n);
+});
+app.all("/api/*", (c) => api(c.req.raw));
+app.use(serveStatic({ root: "./public" }));
+serve({ fetch: app.fetch, port: Number(process.env.PORT ?? 3000) });

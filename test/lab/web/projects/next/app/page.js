@@ -1,0 +1,4 @@
+export const dynamic = "force-dynamic";
+export default function P() {
+  return <h1>home</h1>;
+}

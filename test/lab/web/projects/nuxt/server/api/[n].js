@@ -1,0 +1,1 @@
+export default defineEventHandler((e) => api(toWebRequest(e)));

@@ -1,0 +1,3 @@
+export default defineEventHandler(async (e) =>
+  e.method === "POST" ? "got-" + (await readFormData(e)).get("n") : "form",
+);

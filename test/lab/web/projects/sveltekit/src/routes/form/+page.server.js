@@ -1,0 +1,1 @@
+export const actions = { default: async ({ request }) => ({ n: "got-" + (await request.formData()).get("n") }) };
