@@ -226,6 +226,17 @@ describe("davit upgrade --back", () => {
     expect([upgraded(), machine.done]).toEqual([[], []]);
   });
 
+  test("`upgrade --back` changes nothing while the ingress trusts a load balancer", async () => {
+    const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    const { cluster } = backend.model.state;
+    const trustedProxies = { addresses: ["10.0.0.2"], proxyProtocol: true };
+    for (const [id, record] of cluster) cluster.set(id, { ...record, trustedProxies });
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("davit ingress trust --none");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
   test("`upgrade --back` changes nothing while the previous version's `keep` would remove the last backup of lost data", async () => {
     const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
     const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);

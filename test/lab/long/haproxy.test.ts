@@ -40,7 +40,7 @@ async function start(host: string, onRequest: (socket: Socket) => void, options:
     `global\nstats socket ipv4@:${ADMIN_PORT} level admin\nuser haproxy\nlocalpeer ${LOCAL_PEER}`,
     renderCounterPeers("/run"),
     "defaults\nmode http\nretries 0\ntimeout connect 10s\ntimeout client 60s\ndefault-server pool-purge-delay 1h",
-    "frontend http\nbind :80\ndefault_backend b1",
+    "frontend http\nbind :80\nhttp-request set-header X-Forwarded-For %[src]\ndefault_backend b1",
     "backend b1",
     ...renderBackendBody({ ...DEFAULT_BACKEND_INPUT, options }, String),
     ...renderServers([{ address: lab.gateway, port, weight: 1 }], 1),
