@@ -29,7 +29,8 @@ const FILE_ARGUMENT = singleRefArgument(
 );
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
-type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
+type DeployFlags = Omit<FunctionFlags, "staysBundled"> &
+  WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
 
 const deploy = buildCommand<DeployFlags, [string], CliContext>({
   docs: {

@@ -31,7 +31,6 @@ const notesSchema = z.object({
 type Notes = z.infer<typeof notesSchema>;
 
 const RUNTIME_PREFIX = "DAVIT_FUNCTION_";
-const FILE_KEYWORDS = ["auto", "none"];
 
 /** Returns undefined for a function of davit 0.3.0 or earlier. */
 export function readNotes({ labels }: ServiceSpec): Notes | undefined {
@@ -57,8 +56,9 @@ export function withNotes(spec: ServiceSpec, deployed: ServiceSpec | undefined, 
   const variables = Object.entries(wranglerVariables ?? {})
     .filter(([name, value]) => env[name] === value || env[name] === JSON.stringify(value))
     .map(([name]) => name);
+  const files = (flags.files ?? []).filter((path) => path !== "auto");
   const notes = JSON.stringify({
-    files: flags.files?.map((path) => (FILE_KEYWORDS.includes(path) ? path : inProject(path))),
+    files: files.length === 0 ? undefined : files.map((path) => (path === "none" ? path : inProject(path))),
     assets: flags.assets === undefined ? undefined : inProject(flags.assets),
     fallback: flags.fallback,
     wrangler: wranglerVariables && { variables, schedule: flags.schedule === undefined },
@@ -88,7 +88,7 @@ export function flagsOf({ service, job, backup }: DeployedFunction, root: string
     secret: secretEnv.map(({ variable, secret }) => `${variable}=${secret}`),
     ...(joined.length > 0 && { network: joined }),
     ...(schedule && { schedule: schedule.cron, timezone: schedule.timezone }),
-    ...(files && { files: files.map((path) => (FILE_KEYWORDS.includes(path) ? path : resolve(root, path))) }),
+    ...(files && { files: files.map((path) => (path === "none" ? path : resolve(root, path))) }),
     ...(assets !== undefined && { assets: resolve(root, assets) }),
     ...(fallback !== undefined && { fallback }),
     ...(functionHas(container, "data") && { data: true }),
