@@ -19,7 +19,7 @@ test("a late report from a replaced connection ends the open session, so that th
     dialer: {
       async openControlStream({ id }) {
         const link = createLink();
-        link.agent.send({ type: "challenge", protocol: HANDSHAKE_VERSION, nodeId: id, nonce: "n" } as AgentFrame);
+        link.agent.send({ type: "challenge", protocol: HANDSHAKE_VERSION, nodeId: id, nonce: "n", agentVersion: "1" });
         // The first connection is the slow one.
         if (links.push(link) > 1) link.agent.send(WELCOME);
         return link.coordinator;

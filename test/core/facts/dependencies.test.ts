@@ -57,13 +57,13 @@ describe("depends_on at the first start", () => {
     deploy(world, "web", "web:1", [dependencyOn("db")]);
     world.planUntilIdle();
     expect(world.live("db")[0]?.nodeId).toBe(pi);
-    world.presence.set(pi, "suspect");
+    world.presence.set(pi, "silent");
     world.planUntilIdle();
     expect(placed(world, "web")).toBe(0);
 
     world.reconnect(pi);
     world.run(20_000);
-    world.presence.set(pi, "suspect");
+    world.presence.set(pi, "silent");
     deploy(world, "web", "web:2", [dependencyOn("db")]);
     world.run(30_000);
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);
