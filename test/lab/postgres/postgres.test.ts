@@ -8,7 +8,7 @@ import { FAULT_STEPS } from "../chaos/faults.ts";
 import { joinNodes, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { type Database, type Roles, startDatabase, WAIT_MS } from "./database.ts";
-import { Writer } from "./writer.ts";
+import { expectNoLoss, Writer } from "./writer.ts";
 
 const FAILOVER_MS = 35_000;
 const REPLICA_LOSS_MS = 25_000;
@@ -79,7 +79,7 @@ test("a new database has checksums, takes the application's writes and passes it
 test("when the synchronous replica's host dies, writes continue within 25 s and the check fails", async () => {
   const writer = await write(roles.leader);
   await lab.crash(roles.synchronous);
-  await writer.expectNoLoss("synchronous replica dies", REPLICA_LOSS_MS);
+  await expectNoLoss(writer, "synchronous replica dies", REPLICA_LOSS_MS);
   await database.cluster.until("a coordinator is the primary", ({ primary }) => lab.isOn(primary ?? ""));
   await expect(database.davit("job run postgres_check")).rejects.toThrow("exit code 1");
   expect(await database.davit("job logs postgres_check")).toContain("Two replicas must stream");
@@ -92,7 +92,7 @@ test.each(["leader", "synchronous"] as const)(
     await lab.stop(roles[role]);
     await writer.untilWrites();
     await powerOn();
-    await writer.expectNoLoss(`reboot of ${role}`, PLANNED_MS);
+    await expectNoLoss(writer, `reboot of ${role}`, PLANNED_MS);
   },
 );
 
@@ -103,7 +103,7 @@ test("a new image replaces all members with pauses of at most 10 s", async () =>
   const before = await containers();
   appendFileSync(join(database.folder, "etc/patroni/member.yml"), "    work_mem: 5MB\n");
   await database.build();
-  await writer.expectNoLoss("update", PLANNED_MS);
+  await expectNoLoss(writer, "update", PLANNED_MS);
   expect((await containers()).filter((id) => before.includes(id))).toEqual([]);
   expect(await database.davit("exec dump psql -At", { stdin: "SHOW work_mem" })).toBe("5MB");
 });
@@ -117,7 +117,7 @@ test("an update leaves the other members alone while the first cannot catch up",
   const kept = (await database.stack.tasks("pg")).filter(({ id }) => before.some((task) => task.id === id));
   expect(kept).toHaveLength(2);
   await database.davit("service rollback postgres_pg");
-  await writer.expectNoLoss("bad update", PLANNED_MS);
+  await expectNoLoss(writer, "bad update", PLANNED_MS);
 });
 
 test("when the host of the leader and of davit's primary dies, writes continue within 35 s", async () => {
@@ -125,7 +125,7 @@ test("when the host of the leader and of davit's primary dies, writes continue w
   await database.leadFrom(primary);
   const writer = await write("n3");
   await lab.crash(primary);
-  await writer.expectNoLoss("leader and davit's primary die", FAILOVER_MS);
+  await expectNoLoss(writer, "leader and davit's primary die", FAILOVER_MS);
 });
 
 test.each(["cut off", "paused"])("a leader that is %s acknowledges no write after its successor has", async (kind) => {
@@ -135,13 +135,13 @@ test.each(["cut off", "paused"])("a leader that is %s acknowledges no write afte
   await (kind === "paused" ? FAULT_STEPS[fault.kind].begin(lab, fault) : lab.cut(leader));
   await untilLeads(synchronous);
   const promotedMs = performance.now();
-  await writer.expectNoLoss(`leader is ${kind}`, FAILOVER_MS);
+  await expectNoLoss(writer, `leader is ${kind}`, FAILOVER_MS);
   await (kind === "paused" ? FAULT_STEPS[fault.kind].end?.(lab, fault) : lab.heal());
   expect((await database.untilComplete()).leader).toBe(synchronous);
   await direct.stop();
   expect(direct.commits.filter(({ endMs }) => endMs > promotedMs)).toEqual([]);
   expect(await direct.lostRows(lab.ip(synchronous))).toEqual([]);
-  await writer.expectNoLoss("after its return", FAILOVER_MS);
+  await expectNoLoss(writer, "after its return", FAILOVER_MS);
 });
 
 test("without etcd the leader keeps taking writes", async () => {
@@ -152,7 +152,7 @@ test("without etcd the leader keeps taking writes", async () => {
   await waitUntil("800 rows are written", WAIT_MS, () => writer.commits.length >= count);
   await database.davit("start etcd");
   expect((await database.untilComplete()).leader).toBe(roles.leader);
-  await writer.expectNoLoss("no etcd", PLANNED_MS);
+  await expectNoLoss(writer, "no etcd", PLANNED_MS);
 });
 
 test("while two hosts are dead nothing is acknowledged or restarted, and their return heals it", async () => {
@@ -175,7 +175,7 @@ test("while two hosts are dead nothing is acknowledged or restarted, and their r
   await writer.stop();
   await powerOn();
   expect(await writer.lostRows(lab.ip(roles.leader))).toEqual([]);
-  await (await write(other)).expectNoLoss("after two hosts were dead");
+  await expectNoLoss(await write(other), "after two hosts were dead");
 });
 
 test("after all hosts have lost power it heals without a command", async () => {
@@ -191,14 +191,14 @@ test("after all hosts have lost power it heals without a command", async () => {
     3_000,
   );
   await powerOn();
-  await writer.expectNoLoss("all hosts lose power");
+  await expectNoLoss(writer, "all hosts lose power");
 });
 
 test.each(["pg", "etcd"])("an emptied volume of %s on the leader's host is filled from the others", async (service) => {
   const writer = await write(roles.other);
   await emptyVolume(roles.leader, service);
   await database.untilComplete();
-  await writer.expectNoLoss(`${service} is emptied`, FAILOVER_MS);
+  await expectNoLoss(writer, `${service} is emptied`, FAILOVER_MS);
   await database.davit("job run postgres_check");
 });
 
@@ -226,7 +226,7 @@ test("patronictl reinit copies a replica anew", async () => {
   const { slot } = await taskOn(roles.other, "pg");
   expect(await database.davit(`exec pg patronictl reinit postgres pg${slot} --force --wait`)).toContain("Success");
   await database.untilComplete();
-  await writer.expectNoLoss("reinit", PLANNED_MS);
+  await expectNoLoss(writer, "reinit", PLANNED_MS);
 });
 
 test.each(POWER_CUTS)(
@@ -236,7 +236,7 @@ test.each(POWER_CUTS)(
     const writer = await write(other);
     await lab.crash(leader);
     // The rows are counted while the host is off, because a lab host keeps what it had not flushed.
-    await writer.expectNoLoss(`power cut ${cut}`, FAILOVER_MS);
+    await expectNoLoss(writer, `power cut ${cut}`, FAILOVER_MS);
     await powerOn();
     expect(roles.leader).toBe(synchronous);
     await writer.stop();
@@ -303,5 +303,5 @@ test("the members of a host that is gone for good wait, and start on a new host 
   await database.davit(`volume forget postgres_pg.${pg.slot}`);
   await database.untilComplete();
   await database.davit("job run postgres_check");
-  await writer.expectNoLoss("host is replaced", FAILOVER_MS);
+  await expectNoLoss(writer, "host is replaced", FAILOVER_MS);
 });

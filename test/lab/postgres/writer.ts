@@ -71,13 +71,13 @@ export class Writer {
     await this.#ledger.verify();
     return [...this.#ledger.lost];
   }
+}
 
-  /** Waits until writes succeed, prints their longest pause so far, and checks it and the rows. */
-  async expectNoLoss(label: string, maxPauseMs = Infinity): Promise<void> {
-    await this.untilWrites();
-    const pauseMs = Math.max(...this.commits.map(({ endMs }, at) => endMs - (this.commits[at - 1]?.endMs ?? endMs)));
-    process.stdout.write(`${label}: longest pause ${(pauseMs / 1_000).toFixed(1)} s, ${this.commits.length} rows\n`);
-    expect(await this.lostRows()).toEqual([]);
-    expect.soft(pauseMs, label).toBeLessThanOrEqual(maxPauseMs);
-  }
+/** Waits until writes succeed, prints their longest pause so far, and checks it and the rows. */
+export async function expectNoLoss(writer: Writer, label: string, maxPauseMs = Infinity): Promise<void> {
+  await writer.untilWrites();
+  const pauseMs = Math.max(...writer.commits.map(({ endMs }, at) => endMs - (writer.commits[at - 1]?.endMs ?? endMs)));
+  process.stdout.write(`${label}: longest pause ${(pauseMs / 1_000).toFixed(1)} s, ${writer.commits.length} rows\n`);
+  expect(await writer.lostRows()).toEqual([]);
+  expect.soft(pauseMs, label).toBeLessThanOrEqual(maxPauseMs);
 }
