@@ -14,6 +14,8 @@ type Project = {
   readonly name: string;
   readonly folder?: string;
   readonly flags?: readonly string[];
+  /** Set if the project's own configuration accepts forms only from certain hosts. */
+  readonly devOrigin?: string;
   /** A part of the answer, by path. */
   readonly pages: Readonly<Record<string, string>>;
   readonly posts?: Readonly<Record<string, string>>;
@@ -29,7 +31,7 @@ const PROJECTS: readonly Project[] = [
   { name: "nuxt", pages: SERVER, posts: POSTS },
   { name: "react-router", pages: SERVER, posts: POSTS },
   { name: "sveltekit", pages: SERVER, posts: POSTS },
-  { name: "astro", pages: SERVER, posts: POSTS },
+  { name: "astro", devOrigin: "http://astro.test", pages: SERVER, posts: POSTS },
   { name: "astro-static", pages: { ...HOME, "/about/": "about" } },
   { name: "vite", pages: { "/": "/assets/", "/orders/7": "/assets/" } },
   { name: "express", pages: { ...HOME, "/socket.io/?EIO=4&transport=polling": "sid" }, posts: POSTS },
@@ -186,7 +188,7 @@ test.each(PROJECTS)("the project $name answers with function dev", async (projec
   );
   await waitUntil("the function starts", WAIT_MS, () => /listening on|has ended/.test(log) || child.exitCode !== null);
   const origin = /listening on (\S+);/.exec(log)?.[1] ?? expect.fail(log);
-  await expectToWork((path, body) => fetch(`${origin}${path}`, requestOf(origin, body)), project);
+  await expectToWork((path, body) => fetch(`${origin}${path}`, requestOf(project.devOrigin ?? origin, body)), project);
 });
 
 test("a bundled function keeps its form until --start changes it, and then keeps that", async () => {
