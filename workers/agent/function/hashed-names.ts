@@ -6,6 +6,9 @@ const HASHED_FOLDER = /\/(?:_next\/static|_app\/immutable|_astro|_nuxt(?!\/build
 /** Matches index-BxK3_a9Z.js of Vite and main.8e3f1a2b.chunk.js of webpack, but also user-settings.js. */
 const POSSIBLE_HASH = /[.-]([\w-]{8}|[\da-f]{9,64})(?:\.chunk)?\.\w+(?:\.map|\.LICENSE\.txt)?$/;
 const CODE_FILE = /\.(?:m?js|css|wasm)$/;
+const SOURCE_MAP = /\.map(?:\.gz|\.br)?$/;
+/** Nuxt names a manifest after its build. */
+const UUID_NAME = /\/builds\/meta\/[\da-f-]{36}\.json$/;
 
 export function mayBeHashed(path: string): boolean {
   return HASHED_FOLDER.test(path) || POSSIBLE_HASH.test(path);
@@ -28,7 +31,14 @@ export function findImmutable(paths: Iterable<string>): ReadonlySet<string> {
 export function findLasting(paths: readonly string[]): readonly string[] {
   const immutable = findImmutable(paths);
   const builtFolders = new Set(["/assets/", ...paths.filter(hasRandomName).map(folderOf)]);
-  return paths.filter((path) => immutable.has(path) || (builtFolders.has(folderOf(path)) && mayBeHashedCode(path)));
+  return paths
+    .filter((path) => !SOURCE_MAP.test(path))
+    .filter((path) => immutable.has(path) || (builtFolders.has(folderOf(path)) && mayBeHashedCode(path)));
+}
+
+/** Whether a file among a framework's assets outlasts an update. A build copies the owner's own files to /assets too. */
+export function isLastingAsset(path: string): boolean {
+  return !SOURCE_MAP.test(path) && (mayBeHashedCode(path) || hasRandomHash(path) || UUID_NAME.test(path));
 }
 
 export function mayBeHashedCode(path: string): boolean {
@@ -40,8 +50,12 @@ function folderOf(path: string): string {
 }
 
 function hasRandomName(path: string): boolean {
+  return CODE_FILE.test(path) && hasRandomHash(path);
+}
+
+function hasRandomHash(path: string): boolean {
   const hash = POSSIBLE_HASH.exec(path)?.[1] ?? "";
   const isHex = /^[\da-f]+$/.test(hash) && /[a-f]\d/.test(hash);
   const hasWord = /[a-z]{4}|[A-Z][a-z]{3}/.test(hash);
-  return CODE_FILE.test(path) && (isHex || (/[A-Z]/.test(hash) && !hasWord));
+  return isHex || (/[A-Z]/.test(hash) && !hasWord);
 }

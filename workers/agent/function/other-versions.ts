@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { FILE_VARIABLES, type HashedAssets, PREVIOUS_FILES_FOLDER } from "../../../src/core/model/function-files.ts";
 import { FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
 import { contains, parseCidr } from "../../../src/core/model/ip-address.ts";
-import { findImmutable, findLasting, mayBeHashed, mayBeHashedCode } from "./hashed-names.ts";
+import { findImmutable, findLasting, isLastingAsset, mayBeHashed, mayBeHashedCode } from "./hashed-names.ts";
 import { decodePath, listFiles, StaticFiles } from "./static-files.ts";
 import type { Variables } from "./static-folder.ts";
 
@@ -18,7 +18,7 @@ const MAX_OPEN_QUESTIONS = 512;
 type OtherVersionsInput = {
   readonly currentFolder: string;
   readonly previousFolder: string;
-  /** Set for a framework's folder, in which all files are hashed. */
+  /** Set for a framework's folder of assets. */
   readonly urlPath: string | undefined;
   /** Returns the function's tasks as `address:port`. */
   readonly findPeers: () => Promise<readonly string[]>;
@@ -63,7 +63,10 @@ export class OtherVersions {
     this.#current = listFiles(currentFolder, urlPath);
     const versions = [listFiles(previousFolder, urlPath), this.#current];
     const hashed = versions.flatMap((files) => {
-      const lasting = urlPath === undefined ? new Set([...findLasting([...files.keys()]), "/_headers"]) : files;
+      const paths = [...files.keys()];
+      const lasting = new Set(
+        urlPath === undefined ? [...findLasting(paths), "/_headers"] : paths.filter(isLastingAsset),
+      );
       return [...files].filter(([path]) => lasting.has(path));
     });
     const immutable = new Set(versions.flatMap((files) => [...findImmutable(files.keys())]));

@@ -11,6 +11,7 @@ import {
   fsyncSync,
   lstatSync,
   mkdirSync,
+  mkdtempSync,
   openSync,
   readdirSync,
   readFileSync,
@@ -97,6 +98,7 @@ function createOnVolume(bundleFolder: string, files: string | undefined, data: s
   const placed = existsSync(list) ? (JSON.parse(readFileSync(list, "utf8")) as FingerprintsByPath) : {};
   for (const [path, fingerprint] of Object.entries(placed))
     if (fingerprintOf(join(folder, path)) === fingerprint) rmSync(join(folder, path));
+  if (files !== undefined) clearMirroredBuilds(files, folder, logError);
   const { free = [], taken = [] } = Object.groupBy(
     [
       ...entriesOf(bundleFolder, "").map(({ name }) => ({
@@ -117,6 +119,23 @@ function createOnVolume(bundleFolder: string, files: string | undefined, data: s
     else symlinkSync(source, join(folder, path));
   rmSync(bundleFolder, { recursive: true });
   return folder;
+}
+
+/** The runtime of davit 0.3.0 made folders where a hidden build is now linked. What was written there is kept. */
+function clearMirroredBuilds(files: string, folder: string, logError: LogError): void {
+  for (const { name } of entriesOf(folder, "").filter((entry) => entry.isDirectory())) {
+    if (!HIDDEN_BUILD.test(name) || !existsSync(join(files, name))) continue;
+    const path = join(folder, name);
+    if (hasFiles(path)) {
+      const aside = mkdtempSync(`${path}-old-`);
+      renameSync(path, aside);
+      logError(`what the function has written to ${name} is now in ${aside}`);
+    } else rmSync(path, { recursive: true });
+  }
+}
+
+function hasFiles(folder: string): boolean {
+  return entriesOf(folder, "").some((entry) => !entry.isDirectory() || hasFiles(join(folder, entry.name)));
 }
 
 /** Creates the folders of `files` in the working directory, so that the program can add to them. Returns the files. */
