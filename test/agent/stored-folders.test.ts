@@ -123,14 +123,22 @@ test.each([
   ["a set-user-ID file", [entry("a", { mode: 0o4755 })]],
   ["a file beyond its layer", [entry("a", { offset: 150 * MIB })]],
   ["an unknown layer", [entry("a", { layer: 1 })]],
-  [
-    "files of more than 1 GiB",
-    ["a", "b", "c", "d", "e", "f", "g"].map((path) => entry(path, { sizeBytes: 150 * MIB })),
-  ],
+  ["files that overlap by 300 MiB", ["a", "b", "c"].map((path) => entry(path, { sizeBytes: 150 * MIB }))],
 ])("an index with %s is refused", (_, entries) => {
   const layers = [{ digest: "sha256:0", sizeBytes: 150 * MIB }];
   expect(decodeIndex(Buffer.from(JSON.stringify([entry("a")])), layers)).toHaveLength(1);
   expect(() => decodeIndex(Buffer.from(JSON.stringify(entries)), layers)).toThrow("cannot read a folder's files");
+});
+
+test("above 200 MiB, a folder's bytes must have been uploaded, and may be 1 GiB", () => {
+  const decode = (digests: string) => () => {
+    const layers = digests.split("").map((digest) => ({ digest, sizeBytes: 150 * MIB }));
+    const entries = layers.map(({ sizeBytes }, layer) => entry(`a${layer}`, { layer, sizeBytes }));
+    return decodeIndex(Buffer.from(JSON.stringify(entries)), layers);
+  };
+  expect(decode("abcdee")()).toHaveLength(6);
+  expect(decode("aaa")).toThrow("200 MiB of duplicates");
+  expect(decode("abcdefg")).toThrow("1024 MiB");
 });
 
 test("the largest folder fits the layers of an image", () => {

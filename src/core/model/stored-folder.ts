@@ -161,11 +161,14 @@ export function decodeIndex(bytes: Uint8Array, layers: readonly ImageBlob[]): re
     const layerBytes = typeof layer === "number" ? (layers[layer]?.sizeBytes ?? -1) : -1;
     return isIntegerUpTo(offset, layerBytes) && isIntegerUpTo(sizeBytes, layerBytes - Number(offset));
   });
-  if (fileBytesOf(entries) <= PROJECT_LIMITS.bytes) return entries;
-  throw new DavitError(
-    "invalid_input",
-    `cannot read a folder's files: they have more than ${PROJECT_LIMITS.bytes / MIB} MiB`,
-  );
+  // Entries may overlap, and equal files share a blob. That must not let a small upload fill a node's disk.
+  const blobs = new Map(layers.map(({ digest, sizeBytes }) => [digest, sizeBytes]));
+  const uploadedBytes = [...blobs.values()].reduce((sum, sizeBytes) => sum + sizeBytes, 0);
+  const maxBytes = Math.min(PROJECT_LIMITS.bytes, MAX_STORED_FOLDER_BYTES + uploadedBytes);
+  if (fileBytesOf(entries) <= maxBytes) return entries;
+  const excess =
+    maxBytes < PROJECT_LIMITS.bytes ? `${MAX_STORED_FOLDER_BYTES / MIB} MiB of duplicates` : `${maxBytes / MIB} MiB`;
+  throw new DavitError("invalid_input", `cannot read a folder's files: they have more than ${excess}`);
 }
 
 export function fileBytesOf(entries: readonly (LocalEntry | IndexEntry)[]): number {
