@@ -55,6 +55,11 @@ export function findStart(root: string, start: string, guess: string | undefined
   if (hasBuild && namesFile) return missingBuild({ packages: [], file: join(word) });
   const guessed = guess && server({ entry: relative(root, guess) }, NO_COMMAND);
   if (guessed && looksLikeServer(guess)) return guessed;
+  const source = findNamedSource(root, script);
+  if (source !== undefined)
+    return program === undefined
+      ? server(source, { ...script, words: [source.entry], ignored: [...script.ignored, word] })
+      : server(program, script);
   if (framework !== undefined) return { kind: "site", framework };
   if (hasBuild && known[0] !== undefined) return missingBuild(known[0]);
   if (hasFinishedPage(root)) return { kind: "none" };
@@ -64,6 +69,14 @@ export function findStart(root: string, start: string, guess: string | undefined
     return { kind: "site", framework: { packages: [], file: page, ...(isSinglePage && { isSinglePage }) } };
   if (program !== undefined) return server(program, script);
   return guessed || { kind: "none" };
+}
+
+/** A command that hands a source file to a program starts a server, unless that file only configures a tool. */
+function findNamedSource(root: string, { words }: Command): Program | undefined {
+  return words
+    .filter((word, index) => SOURCE_FILE_PATTERN.test(word) && !["-c", "--config"].includes(words[index - 1] ?? ""))
+    .flatMap((word) => findProgram(root, word) ?? [])
+    .findLast(({ owner }) => owner === undefined);
 }
 
 /** Leaves out a static site that has remained from before the framework built a server. */
