@@ -278,6 +278,7 @@ async function readInput(
     directory,
     variables,
     profiles,
+    secretFiles: (flags.envFile ?? []).map((name) => resolve(context.cwd, name)),
     requestedServices: flags.requestedServices ?? [],
     read: readDiskFile,
     hash: hashBytes,
@@ -298,15 +299,16 @@ export async function loadWithBundles(
   bundles: Map<string, BundleResult>,
 ): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
-  const missing = new Map<string, readonly [path: string, start: string | undefined]>();
-  const findBundle = (path: string, start: string | undefined): BundleResult | undefined => {
-    const key = JSON.stringify([path, start]);
-    return bundles.get(key) ?? void missing.set(key, [path, start]);
+  const missing = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
+  const findBundle = (path: string, start: string | undefined, hasData: boolean): BundleResult | undefined => {
+    const key = JSON.stringify([path, start, hasData]);
+    return bundles.get(key) ?? void missing.set(key, [path, start, hasData]);
   };
   const loadResult = loadStack({ ...input, findBundle });
   if (missing.size === 0) return loadResult;
   const { prepareFunction } = await import("./function/built/prepare.ts");
-  for (const [key, [path, start]] of missing) bundles.set(key, await prepareFunction(path, cwd, start));
+  for (const [key, [path, start, hasData]] of missing)
+    bundles.set(key, await prepareFunction(path, cwd, start, hasData));
   return loadStack({ ...input, findBundle });
 }
 

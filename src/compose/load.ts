@@ -47,6 +47,8 @@ export type LoadInput = {
   readonly profiles: readonly string[];
   /** The services that are named on the command line. As in Docker Compose, naming a service activates its profiles. */
   readonly requestedServices?: readonly string[];
+  /** The absolute paths of further files that a function's project must not send, such as those of --env-file. */
+  readonly secretFiles?: readonly string[];
   readonly read: ReadFile;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
@@ -86,7 +88,13 @@ export type LoadResult = {
 export function loadStack(input: LoadInput): LoadResult {
   const reader = new ComposeReader(KNOWN_KEYS);
   const causes = emptyProblemCauses();
-  const assembler = createAssembler(reader, input, causes);
+  // Compose files may contain passwords, and so may the files that they include.
+  const secretFiles = [...(input.secretFiles ?? []), ...input.files.flatMap(({ path }) => path ?? [])];
+  const read: ReadFile = (path) => {
+    secretFiles.push(path);
+    return input.read(path);
+  };
+  const assembler = createAssembler(reader, { ...input, read }, causes);
   const name = readName(reader, input, assembler);
   const project = projectOf(input, name);
   const merged = assembler.assemble(input.files, project);
@@ -114,7 +122,8 @@ export function loadStack(input: LoadInput): LoadResult {
   const activeServices = readActiveServices(reader, input, merged);
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, readFile: input.read }, merged, name);
-  const { stack, folders, ...writable } = readStack(reader, input, project, merged, name, activeServices, secrets);
+  const stackInput = { ...input, secretFiles };
+  const { stack, folders, ...writable } = readStack(reader, stackInput, project, merged, name, activeServices, secrets);
   const buildContext = { ...context, declaredSecrets: get(merged, "secrets") };
   const builds = activeServices.flatMap(([key, map]) => readBuild(buildContext, name, key, map) ?? []);
   return {
@@ -193,7 +202,7 @@ function readStack(
 ): Required<Pick<LoadResult, "stack" | "folders" | "writableFolders" | "hasWritablePaths">> {
   reader.checkKeys(merged, "", "");
   const environment = project.variables.values;
-  const { read: readFile, hash, directory, deployed } = input;
+  const { read: readFile, hash, directory, deployed, findBundle, secretFiles = [] } = input;
   const volumes = readVolumes({ reader, nextRunTime: input.nextRunTime }, merged, name);
   const declaredVolumes = [...volumes.values()];
   const networks = readNetworks(reader, merged, name, activeServices);
@@ -230,7 +239,7 @@ function readStack(
     links,
   );
   if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
-  const allSpecs = withFunctions({ ...context, findBundle: input.findBundle, merged }, services, activeServices);
+  const allSpecs = withFunctions({ ...context, findBundle, merged, secretFiles }, services, activeServices);
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   const stack = {
     name,

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../src/core/model/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../src/core/model/function-files.ts";
 import { serve } from "../api/serving.ts";
 import { type Files, writeProject } from "../function/running.ts";
 import { Harness } from "./harness.ts";
@@ -128,4 +128,43 @@ test("a deployment names the files and rules that have no effect", async () => {
   const said = await deploy("dist --publish 8081");
   for (const text of ["../vercel.json is not read", "../_headers is not read", "line 2 of _redirects has no effect"])
     expect(said).toContain(text);
+});
+
+test.each(["function deploy . --env-file env.production --publish 8081", "deploy"])(
+  "after `%s`, an update with --start auto works, and no update sends the file of variables",
+  async (first) => {
+    const { run, deploy, write, spec } = await cluster({
+      "package.json": "{}",
+      "server.js": HELLO,
+      "env.production": "A=1",
+      "compose.yaml":
+        '{name: fn-shop, services: {shop: {ports: ["8081:8080"], env_file: env.production, x-davit: {function: .}}}}',
+    });
+    await run(`${first} --detach`);
+    expect(await deploy(". --start auto")).toMatch(/^0: /);
+    expect((await spec()).template.container.env).toMatchObject({ A: "1", [FILE_VARIABLES.start]: "auto" });
+    write("env.production", "A=2");
+    expect(await deploy(".")).toContain("nothing to change");
+    expect(await deploy(". --publish 8081 -e A=1")).toContain("nothing to change");
+  },
+);
+
+test("a project is sent without the Compose files and variables of its stack", async () => {
+  const files = {
+    "stack.yml": "include: [part.yml]",
+    "part.yml": "services: {shop: {x-davit: {function: {file: ., start: auto}}}}",
+    vars: "A=1",
+  };
+  const { run, write } = await cluster({ ...files, "package.json": "{}", "server.js": HELLO });
+  await run("deploy -f stack.yml --env-file vars --detach");
+  for (const [path, text] of Object.entries(files)) write(path, `${text}\n# edited`);
+  expect(await run("deploy -f stack.yml --env-file vars --detach")).toContain("nothing to change");
+});
+
+test("a version that fits older agents does not mount previous files that do not", async () => {
+  const { deploy, write, contentsAt } = await cluster({ "index.html": "one" });
+  await deploy(`. --publish 8081 -e ${FILE_VARIABLES.isLarge}=1`);
+  write("index.html", "two");
+  expect(await deploy(".")).toContain("files changed");
+  expect(await contentsAt(PREVIOUS_FILES_FOLDER)).toBeUndefined();
 });

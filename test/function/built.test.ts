@@ -7,7 +7,10 @@ import { expect, test } from "vitest";
 import { runBuildScript } from "../../src/cli/function/built/build.ts";
 import { parseCommand } from "../../src/cli/function/built/command.ts";
 import { prepareFunction } from "../../src/cli/function/built/prepare.ts";
-import { FILE_VARIABLES } from "../../src/core/model/function-files.ts";
+import { loadFunction } from "../../src/cli/function/load.ts";
+import { FILE_VARIABLES, WORKING_DIRECTORY } from "../../src/core/model/function-files.ts";
+import { findUnsupportedFeature } from "../../src/core/protocol/agent-features.ts";
+import { OtherVersions } from "../../workers/agent/function/other-versions.ts";
 import { Harness } from "../cli/harness.ts";
 import { type Files, load, start, stopFunctionsAfterEach, writeProject } from "./running.ts";
 
@@ -35,6 +38,12 @@ test.each([
   ["migrate up&&node -r x a.js | tee", { words: ["a.js"], ignored: ["migrate up", "-r x", "| tee"] }],
   ["next start -p $PORT", { words: ["next", "start"], ignored: ["-p $PORT"] }],
   ["npm run serve -- -q", { words: ["b.js", "-q"] }],
+  ["ts-node --project tsconfig.json a.ts", { words: ["a.ts"] }],
+  ["nodemon --config nodemon.json --watch src a.js", { words: ["a.js"] }],
+  ["node --watch a.js", { words: ["a.js"] }],
+  ["node worker.js & node a.js", { words: ["a.js"], ignored: ["node worker.js"] }],
+  ["node a.js > log 2>&1 &", { words: ["a.js"] }],
+  ["dotenv -e vars -- node a.js", { words: ["a.js"], ignored: ["dotenv -e vars --"] }],
   ["npm run loop", { words: ["loop"] }],
 ])("the command %s is read without a shell", (text, command) => {
   expect(parseCommand(text, { serve: "bun run b.js", loop: "npm run loop" })).toMatchObject(command);
@@ -55,6 +64,7 @@ test.each<[string, Files]>([
   ["entry is server.js", { ...manifest(undefined, "vite"), "dist/index.html": "", "server.js": SERVER }],
   ["site in dist", { ...manifest("vite", "vite"), "vite.config.js": "export default {}", "dist/index.html": "" }],
   ["site in _site", { ...manifest(undefined), ".eleventy.js": "module.exports = 1", "_site/index.html": "" }],
+  ["site in dist", { ...manifest("webpack serve --config dev.js"), "dev.js": "", "dist/index.html": "" }],
   ["code in api does not run", { ...manifest("vite", "vite"), "api/a.js": "", "dist/index.html": "" }],
   ["'migrate' of the start command has no effect", { ...PLAIN, ...manifest("migrate && node server.js") }],
   ["sources are used, because the project is not built", { ...manifest("node dist/a.js"), "src/index.ts": SERVER }],
@@ -125,7 +135,7 @@ test("a hidden build is sent with its links, but without variables, keys, databa
     "node_modules/a",
     "server.js",
   ]);
-  expect(warnings?.join()).toContain("a.db, account.json");
+  expect(warnings?.join()).toMatch(/not sent: a.db.*keys are not sent: account.json/);
 });
 
 test("a package of an npm workspace comes along without its private files, and a tool for development does not", async () => {
@@ -232,4 +242,76 @@ test("reading a project runs none of its macros", async () => {
       'export const run = () => require("fs").closeSync(require("fs").openSync(import.meta.dir + "/ran", "w"));',
   });
   expect((await collect(root)).paths).toEqual(["macro.js", "package.json", "server.js"]);
+});
+
+test.each(["dotenv -- node index.js", "pm2-runtime index.js", "forever index.js"])(
+  "a project that starts with `%s` is no static site",
+  async (script) => {
+    const files = { ...manifest(script, "vite"), "index.js": "import './a.js'", "a.js": SERVER, "dist/index.html": "" };
+    expect((await load(files, ".")).said).toContain("entry is index.js");
+  },
+);
+
+test.each<[string, Files]>([
+  ["config", { ...PLAIN, "server.js": `console.log("./config");${SERVER}` }],
+  ["public", PLAIN],
+  ["dist", manifest("vite", "vite")],
+])("keys and files of variables in %s are not sent", async (folder, project) => {
+  const files = { "index.html": "", "prod.vars": "A=1", "c.p12": "", "sa.json": JSON.stringify({ key: KEY }) };
+  const inFolder = Object.fromEntries(Object.entries(files).map(([name, text]) => [`${folder}/${name}`, text]));
+  const { bundle, said } = await load({ ...project, ...inFolder }, ".", { envFile: [`${folder}/prod.vars`] });
+  const names = bundle?.project?.collectedEntries().map(({ path }) => path.replace(`${folder}/`, ""));
+  expect(names?.filter((name) => name in files)).toEqual(["index.html"]);
+  expect(said).toContain("keys are not sent");
+});
+
+test.each([
+  [1, false],
+  [201, true],
+])("whether a project of %d MiB needs agents after 0.3.0 is %s", async (mib, isLarge) => {
+  const cwd = writeProject({ ...PLAIN, film: "" });
+  truncateSync(join(cwd, "film"), mib * 2 ** 20);
+  const { stack } = await loadFunction(new Harness({ cwd }).context(), { name: "shop", path: cwd, flags: {} });
+  const lacks = (protocol: number) =>
+    stack.services.some(({ template }) => findUnsupportedFeature(protocol, template) !== undefined);
+  expect([lacks(8), lacks(9)]).toEqual([isLarge, false]);
+});
+
+test("with --data, a project that imports from data/ is bundled, or refused if it cannot be", async () => {
+  const files = { ...PLAIN, "server.js": `import a from './data/a.json';${serving("a")}`, "data/a.json": "[7]" };
+  expect((await load(files, ".", { data: true })).services).toEqual(
+    (await load(files, ".", { data: true, start: "bundle" })).services,
+  );
+  expect((await load(files, ".")).bundle?.project?.asIs).toBeDefined();
+  await expect(load(files, ".", { data: true, start: "server.js" })).rejects.toThrow("imports data/a.json");
+});
+
+test("a build replaces the folder that davit 0.3.0 made for it on the volume, and written files are kept", async () => {
+  const files = {
+    ...manifest(undefined, "nuxt"),
+    ".output/server/index.mjs": serving('[...new Bun.Glob(".output-old-*/*").scanSync({ dot: true })]'),
+    [`data/${WORKING_DIRECTORY}/.output/upload`]: "",
+  };
+  expect(await (await start(files, { data: true })).ask()).toMatch(/^200 .output-old-\w+\/upload$/);
+});
+
+test.each([
+  ["/assets/", ["form-Bic3ou8m.js", "logo-D7aCPs8C.png"], ["contract.pdf", "my-contract.pdf", "form-Bic3ou8m.js.map"]],
+  [
+    "/_next/static/",
+    ["Lu6qNVFZOwY1XBc-mVbKz/_buildManifest.js", "chunks/445wbhkccohvw.js"],
+    ["chunks/445wbhkccohvw.js.map"],
+  ],
+  ["/_nuxt/", ["k9q1dEVG.js", "builds/meta/ececa08b-8109-492b-a7b8-5c2150bfb7b2.json"], ["builds/latest.json"]],
+  ["/_app/immutable/", ["chunks/Tajvzt7p.js"], ["chunks/Tajvzt7p.js.map.gz"]],
+])("of the previous files in %s, only hashed assets stay public", async (urlPath, kept, gone) => {
+  const previousFolder = writeProject(Object.fromEntries([...kept, ...gone].map((name) => [name, name])));
+  const versions = new OtherVersions({
+    currentFolder: writeProject({}),
+    previousFolder,
+    urlPath,
+    findPeers: async () => [],
+  });
+  const ask = async (name: string) => (await versions.answer(new Request(`http://a.test${urlPath}${name}`)))?.text();
+  expect((await Promise.all([...kept, ...gone].map(ask))).filter(Boolean)).toEqual(kept);
 });

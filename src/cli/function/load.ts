@@ -13,7 +13,13 @@ import type { BundleResult } from "./bundle.ts";
 import { generateComposeFile, toErrorDetail, FLAGS_FILE, type FunctionFlags } from "./flags.ts";
 import { isFolder, projectFolderOf, SOURCE_FILE_PATTERN } from "./project.ts";
 
-export type FunctionSource = { readonly name: string; readonly path: string; readonly flags: FunctionFlags };
+export type FunctionSource = {
+  readonly name: string;
+  readonly path: string;
+  readonly flags: FunctionFlags;
+  /** The absolute paths of the files from which earlier deployments took variables. */
+  readonly secretFiles?: readonly string[];
+};
 
 /**
  * Throws `invalid_input`, and prints warnings to standard error. The bundle is added to `bundles` even if it has
@@ -21,7 +27,7 @@ export type FunctionSource = { readonly name: string; readonly path: string; rea
  */
 export async function loadFunction(
   context: CliContext,
-  { name, path, flags }: FunctionSource,
+  { name, path, flags, secretFiles = [] }: FunctionSource,
   bundles = new Map<string, BundleResult>(),
 ): Promise<Pick<ComposeResult, "stack" | "merged" | "folders">> {
   const input = {
@@ -30,6 +36,7 @@ export async function loadFunction(
     directory: context.cwd,
     variables: readShellVariables(context),
     profiles: [],
+    secretFiles,
     read: readDiskFile,
     hash: hashBytes,
     nextRunTime: await context.loadNextRunTime(),

@@ -9,6 +9,7 @@ import { FILE_VARIABLES, FILES_FOLDER, functionHas, PREVIOUS_FILES_FOLDER } from
 import { RUNTIME_VARIABLES } from "../../core/model/function.ts";
 import { deployedMode } from "../../core/model/scale.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
+import { folderContains } from "./files-rules.ts";
 import type { FunctionFlags } from "./flags.ts";
 
 /** `job` is that of the schedule, and `backup` that of the data. */
@@ -25,6 +26,8 @@ const notesSchema = z.object({
   files: z.array(z.string()).optional(),
   assets: z.string().optional(),
   fallback: z.string().optional(),
+  /** The files that --env-file has ever named. They are recorded only so that no update sends them. */
+  envFiles: z.array(z.string()).optional(),
   /** What has come from a Wrangler file, and so follows its edits. */
   wrangler: z.object({ variables: z.array(z.string()), schedule: z.boolean() }).optional(),
 });
@@ -45,6 +48,7 @@ type NotesInput = {
   readonly flags: FunctionFlags;
   readonly cwd: string;
   readonly root: string;
+  readonly secretFiles: readonly string[];
   readonly wranglerVariables: Readonly<Record<string, unknown>> | undefined;
 };
 
@@ -57,10 +61,14 @@ export function withNotes(spec: ServiceSpec, deployed: ServiceSpec | undefined, 
     .filter(([name, value]) => env[name] === value || env[name] === JSON.stringify(value))
     .map(([name]) => name);
   const files = (flags.files ?? []).filter((path) => path !== "auto");
+  const envFiles = [...input.secretFiles, ...(flags.envFile ?? [])]
+    .filter((path) => folderContains(root, resolve(cwd, path)))
+    .map(inProject);
   const notes = JSON.stringify({
     files: files.length === 0 ? undefined : files.map((path) => (path === "none" ? path : inProject(path))),
     assets: flags.assets === undefined ? undefined : inProject(flags.assets),
     fallback: flags.fallback,
+    envFiles: envFiles.length === 0 ? undefined : [...new Set(envFiles)],
     wrangler: wranglerVariables && { variables, schedule: flags.schedule === undefined },
   } satisfies Notes);
   const isEarlier = deployed !== undefined && readNotes(deployed) === undefined;

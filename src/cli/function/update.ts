@@ -1,12 +1,13 @@
 // Prepares the deployment of a function that may already run. Without flags it keeps its settings. With flags it gets
 // only those, so the user is told what goes away.
 
-import { existsSync } from "node:fs";
-import type { DavitClient } from "../../client/types.ts";
+import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import { parseEnvFile } from "../../compose/tree/env-file.ts";
 import type { StackProject } from "../../contract/service-spec.ts";
 import { relationOf } from "../../core/facts/stack-projects.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { FILES_FOLDER, functionHas } from "../../core/model/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, functionHas } from "../../core/model/function-files.ts";
 import {
   functionStackName,
   isServerlessFunction,
@@ -19,10 +20,10 @@ import { EXIT } from "../exit-codes.ts";
 import { findRecordedProject } from "../project/other-project.ts";
 import { sanitize } from "../render/sanitize.ts";
 import { loadForDeployment } from "./files-deploy.ts";
-import { folderContains } from "./files-rules.ts";
+import { folderContains, isPrivateName } from "./files-rules.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
 import type { FunctionSource } from "./load.ts";
-import { readProject } from "./project.ts";
+import { isFolder, readProject } from "./project.ts";
 import { type DeployedFunction, findLosses, flagsOf, readNotes, withNewCode, withNotes } from "./settings.ts";
 
 /** `root` is the project's folder. */
@@ -35,19 +36,27 @@ type Update = {
 
 /** These flags say what to deploy, and are no settings. */
 const OTHER_FLAGS = ["name", "build", "start"];
+const MAX_ENV_FILE_BYTES = 64 * 1024;
 
 export async function loadUpdate(context: CliContext, source: UpdateSource): Promise<Update> {
   const { name, path, root } = source;
   const kept = hasSettings(source.flags) ? undefined : await findSettingsToKeep(context, source);
   const flags = { ...source.flags, ...(kept && flagsOf(kept, root)) };
-  const loaded = await loadForDeployment(context, { name, path, flags });
-  const deployed = kept ?? (await readDeployed(await context.client(), name));
+  const deployed =
+    kept ??
+    (await readDeployed(context, name).catch(async (error: unknown) => {
+      // Errors in the sources are reported also without a coordinator.
+      await loadForDeployment(context, source);
+      throw error;
+    }));
+  const secretFiles = deployed === undefined ? [] : findEnvFiles(deployed.service, source);
+  const loaded = await loadForDeployment(context, { name, path, flags, secretFiles });
   if (kept !== undefined) checkKeepsFiles(name, kept.service, loaded.stack);
   const wranglerVariables = readProject(path, context.cwd).wrangler?.defaults.variables;
   const services = loaded.stack.services.map((spec) => {
     if (spec.job !== undefined) return kept?.job === undefined ? spec : withNewCode(kept.job, spec);
     const service = kept === undefined ? spec : withNewCode(kept.service, spec);
-    return withNotes(service, deployed?.service, { flags, cwd: context.cwd, root, wranglerVariables });
+    return withNotes(service, deployed?.service, { flags, cwd: context.cwd, root, secretFiles, wranglerVariables });
   });
   if (kept !== undefined) printInfo(context, `${name} keeps its settings`);
   return {
@@ -81,7 +90,7 @@ function hasSettings(flags: FunctionFlags): boolean {
 
 async function findSettingsToKeep(context: CliContext, source: UpdateSource): Promise<DeployedFunction | undefined> {
   const client = await context.client();
-  const deployed = await readDeployed(client, source.name);
+  const deployed = await readDeployed(context, source.name);
   if (deployed === undefined) return undefined;
   const obstacle = findObstacle(deployed, await findRecordedProject(client, functionStackName(source.name)), source);
   if (obstacle === undefined) return deployed;
@@ -109,6 +118,30 @@ function findObstacle(
     : "its --assets are not a visible folder of this project";
 }
 
+/** Earlier releases did not record --env-file. Its files are then those near the top that set a deployed variable. */
+function findEnvFiles(deployed: ServiceSpec, { path, root }: UpdateSource): readonly string[] {
+  const notes = readNotes(deployed);
+  if (notes !== undefined || !isFolder(path)) return (notes?.envFiles ?? []).map((file) => resolve(root, file));
+  const { env } = deployed.template.container;
+  return listSmallFiles(root, 2).filter((file) => {
+    const { values, problems } = parseEnvFile(readFileSync(file, "utf8"), {}, {});
+    return problems.length === 0 && Object.entries(values).some(([name, value]) => env[name] === value);
+  });
+}
+
+/** Leaves out what cannot be read, because that cannot be sent either. */
+function listSmallFiles(path: string, depth: number): readonly string[] {
+  try {
+    accessSync(path, constants.R_OK);
+    const stats = statSync(path);
+    if (stats.isFile()) return stats.size <= MAX_ENV_FILE_BYTES ? [path] : [];
+    const names = depth === 0 ? [] : readdirSync(path).filter((name) => !isPrivateName(name));
+    return names.sort().flatMap((name) => listSmallFiles(resolve(path, name), depth - 1));
+  } catch {
+    return [];
+  }
+}
+
 /** Earlier releases did not record --files, so other files than before may mean that the flag was used. */
 function checkKeepsFiles(name: string, deployed: ServiceSpec, { services: [next] }: StackSpec): void {
   const [before, after] = [deployed, next].map(
@@ -117,7 +150,8 @@ function checkKeepsFiles(name: string, deployed: ServiceSpec, { services: [next]
         .filter((mount) => mount.kind === "folder")
         .find(({ target }) => target === FILES_FOLDER)?.name,
   );
-  if (readNotes(deployed) !== undefined || before === after) return;
+  const isSentWhole = next?.template.container.env[FILE_VARIABLES.start] !== undefined;
+  if (readNotes(deployed) !== undefined || isSentWhole || before === after) return;
   throw new DavitError(
     "conflict",
     `cannot deploy ${name} without flags: it has other files, and an earlier davit did not record its --files`,
@@ -127,7 +161,8 @@ function checkKeepsFiles(name: string, deployed: ServiceSpec, { services: [next]
   );
 }
 
-async function readDeployed(client: DavitClient, name: string): Promise<DeployedFunction | undefined> {
+async function readDeployed(context: CliContext, name: string): Promise<DeployedFunction | undefined> {
+  const client = await context.client();
   const stack = functionStackName(name);
   const functions = (await client("GET /v1/services", { stack })).filter(isServerlessFunction);
   const [service, job] = await Promise.all(

@@ -6,7 +6,12 @@ import { posix } from "node:path";
 import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "../../core/model/function-files.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
-import type { LocalEntry } from "../../core/model/stored-folder.ts";
+import {
+  fileBytesOf,
+  type LocalEntry,
+  MAX_STORED_FOLDER_BYTES,
+  MAX_STORED_FOLDER_ENTRIES,
+} from "../../core/model/stored-folder.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
 import { formatPathList } from "../spec/local-mounts.ts";
 import type { ServiceContext } from "../spec/service-context.ts";
@@ -42,7 +47,7 @@ export type FileRequest = {
   readonly assets?: string | undefined;
   /** The function has a data folder, so the project's own `data` is left out. */
   readonly hasData: boolean;
-  /** The files from which the stack takes variables and secrets. */
+  /** The stack's Compose files, and those from which it takes variables and secrets. */
   readonly secretFiles?: readonly string[];
 };
 
@@ -86,7 +91,7 @@ export type FunctionProject = {
  * value of `x-davit.function`.
  */
 export function withFiles(
-  context: ServiceContext & { readonly merged: MapNode },
+  context: ServiceContext & { readonly merged: MapNode; readonly secretFiles: readonly string[] },
   spec: ServiceSpec,
   { node, path }: { readonly node: ComposeNode; readonly path: string },
   project: FunctionProject,
@@ -94,7 +99,7 @@ export function withFiles(
   const { reader } = context;
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
-  const secretFiles = secretFilesOf(context, context.merged);
+  const secretFiles = [...context.secretFiles, ...secretFilesOf(context, context.merged)];
   const { entries, names, assets, packages, problems, warnings } = project.collect({ ...request, secretFiles });
   // Without these keys, an old release may have deployed the function. Uploading files would replace its tasks.
   if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
@@ -129,6 +134,7 @@ export function withFiles(
     ...project.asIs?.variables,
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
+    ...(project.asIs !== undefined && isLarge(entries) && { [FILE_VARIABLES.isLarge]: "1" }),
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
     ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),
   };
@@ -142,6 +148,10 @@ export function withFiles(
       container: { ...container, env, mounts: [...container.mounts, ...mounts] },
     },
   };
+}
+
+function isLarge(entries: readonly LocalEntry[]): boolean {
+  return entries.length > MAX_STORED_FOLDER_ENTRIES || fileBytesOf(entries) > MAX_STORED_FOLDER_BYTES;
 }
 
 /** A project's packages are a folder of their own, so that an update of its code neither sends nor unpacks them. */

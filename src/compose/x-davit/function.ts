@@ -52,9 +52,13 @@ export type Bundle = {
 };
 
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
-export type FindBundle = (path: string, start: string | undefined) => Bundle | undefined;
+export type FindBundle = (path: string, start: string | undefined, hasData: boolean) => Bundle | undefined;
 
-type Context = ServiceContext & { readonly findBundle: FindBundle | undefined; readonly merged: MapNode };
+type Context = ServiceContext & {
+  readonly findBundle: FindBundle | undefined;
+  readonly merged: MapNode;
+  readonly secretFiles: readonly string[];
+};
 
 /** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `activeServices` have the same order. */
 export function withFunctions(
@@ -162,7 +166,8 @@ function writeVariables(
 function findBundleOf({ findBundle, directory, environment }: Context, node: ComposeNode): Bundle | undefined {
   const file = node.kind === "map" ? nodeAt(node, "file") : node;
   if (file?.kind !== "scalar" || file.text === "") return undefined;
-  return findBundle?.(absolutePath(file.text, directory, environment["HOME"]), textAt(node, "start"));
+  const hasData = nodeAt(node, "data") !== undefined;
+  return findBundle?.(absolutePath(file.text, directory, environment["HOME"]), textAt(node, "start"), hasData);
 }
 
 /** Raises the timeout of each route to the function's, unless the route has its own. */

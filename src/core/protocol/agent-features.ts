@@ -2,7 +2,7 @@
 // the features that it uses. So a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/constants.ts";
-import { functionHas } from "../model/function-files.ts";
+import { FILE_VARIABLES, functionHas } from "../model/function-files.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import { isClusterImage } from "../model/image.ts";
 import { secretUses } from "../model/secret.ts";
@@ -74,6 +74,8 @@ export const FIRST_PROTOCOL_WITH_LOCAL_PATHS = 9;
 /** The first protocol version whose ingress trusts load balancers, redirects host names and compresses. */
 export const FIRST_PROTOCOL_WITH_TRUSTED_PROXIES = 9;
 
+const FIRST_PROTOCOL_WITH_LARGE_PROJECTS = 9;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>
@@ -110,6 +112,10 @@ const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequiremen
   ({ container }) =>
     functionHas(container, "files") || functionHas(container, "data")
       ? { protocol: FIRST_PROTOCOL_WITH_BLOBS, feature: "files and data of functions" }
+      : undefined,
+  ({ container }) =>
+    FILE_VARIABLES.isLarge in container.env
+      ? { protocol: FIRST_PROTOCOL_WITH_LARGE_PROJECTS, feature: "functions above 200 MiB or 20,000 files" }
       : undefined,
   ({ container }) =>
     container.networkMode === "service"

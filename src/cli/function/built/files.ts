@@ -3,7 +3,7 @@
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
 import { formatPathList } from "../../../compose/spec/local-mounts.ts";
-import type { CollectedFiles } from "../../../compose/x-davit/function-files.ts";
+import type { CollectedFiles, FileRequest } from "../../../compose/x-davit/function-files.ts";
 import { elfArchitectureOf } from "../../../core/model/elf.ts";
 import { FOLDER_ROOT } from "../../../core/model/folder-contents.ts";
 import { DATA_LINK, PACKAGES_FOLDER } from "../../../core/model/function-files.ts";
@@ -28,7 +28,6 @@ export type ServerFiles = {
   readonly imported: readonly InstalledPackage[];
   /** The packages that the code may need, even if package.json does not list them for production. */
   readonly mentioned: readonly InstalledPackage[];
-  readonly secretFiles: readonly string[];
   readonly hasData: boolean;
 };
 
@@ -58,8 +57,8 @@ export function collectServerFiles(input: ServerFiles, named: CollectedFiles): C
   const warnings = [
     ...warnOf(
       walk.withheld,
-      "keys, databases and links to private or outside files are not sent",
-      "Use --secret for a key, and --data or --files for a database",
+      "databases and links to private or outside files are not sent",
+      "Use --data or --files for a database",
     ),
     ...warnOf(
       unusable,
@@ -75,6 +74,33 @@ export function collectServerFiles(input: ServerFiles, named: CollectedFiles): C
     warnings,
     packages: { architectures: packages.architectures ?? addons.architectures },
   };
+}
+
+/** Takes out keys and the stack's secret files, however they came to be among the files. */
+export function withoutSecrets(files: CollectedFiles, { secretFiles = [] }: FileRequest): CollectedFiles {
+  const secrets = new Set(
+    secretFiles.filter((path) => existsSync(path) && statSync(path).isFile()).map((path) => realpathSync(path)),
+  );
+  const { sent = [], key = [] } = Object.groupBy(files.entries, (entry) => {
+    if (entry.kind !== "file" || entry.source === undefined || isInPackage(entry.source)) return "sent";
+    const source = realpathSync(entry.source);
+    if (secrets.has(source)) return "secret";
+    return isKey(source, entry.sizeBytes) ? "key" : "sent";
+  });
+  const keys = key.map(({ path }) => path);
+  return {
+    ...files,
+    entries: sent,
+    warnings: [...files.warnings, ...warnOf(keys, "keys are not sent", "Use --secret")],
+  };
+}
+
+/** Code and pages may show an example of a key. */
+function isKey(path: string, sizeBytes: number): boolean {
+  if (KEY_STORE.test(path)) return true;
+  if (sizeBytes > MAX_KEY_FILE_BYTES || SOURCE_FILE_PATTERN.test(path) || /\.(?:html|rsc|mdx?)$/.test(path))
+    return false;
+  return PRIVATE_KEY.test(readFileSync(path, "latin1"));
 }
 
 function warnOf(names: readonly string[], problem: string, advice: string): readonly string[] {
@@ -139,8 +165,8 @@ class Walk {
     const { size, mode } = statSync(source);
     // A package of a workspace is the user's own folder, and may have private files too.
     if (!isInPackage(source)) {
-      if (isPrivateName(basename(source)) || this.#input.secretFiles.includes(source)) return;
-      if (DATABASE_FILE.test(path) || this.#isKey(source, size)) return void this.withheld.push(path);
+      if (isPrivateName(basename(source))) return;
+      if (DATABASE_FILE.test(path)) return void this.withheld.push(path);
     }
     const read = (): Uint8Array => readFileSync(source);
     this.put({ kind: "file", path, mode: (mode & 0o100) === 0 ? 0o444 : 0o555, sizeBytes: size, source, read });
@@ -174,13 +200,5 @@ class Walk {
     return names.every(
       (name) => !isPrivateName(name) || (isBuild && (name === PACKAGES_FOLDER || HIDDEN_BUILD_FOLDER.test(name))),
     );
-  }
-
-  /** Code and pages may show an example of a key. */
-  #isKey(path: string, sizeBytes: number): boolean {
-    if (KEY_STORE.test(path)) return true;
-    if (sizeBytes > MAX_KEY_FILE_BYTES || SOURCE_FILE_PATTERN.test(path) || /\.(?:html|rsc|mdx?)$/.test(path))
-      return false;
-    return PRIVATE_KEY.test(readFileSync(path, "latin1"));
   }
 }

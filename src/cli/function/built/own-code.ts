@@ -13,6 +13,8 @@ import { resolveIfPossible, runsWithoutBundler } from "../unbundled.ts";
 export type OwnCode = {
   /** The absolute paths of the entry and of the project's modules that it imports. */
   readonly modules: readonly string[];
+  /** All imported files outside installed packages, also JSON. */
+  readonly files: readonly string[];
   readonly packages: readonly InstalledPackage[];
   /** The files that need the bundler: for JSX, decorators or path aliases, or to report an error with its line. */
   readonly uncompiled: readonly string[];
@@ -45,7 +47,13 @@ export function readOwnCode(root: string, entry: string): OwnCode {
       else files.set(file, found?.folder ?? home);
     }
   }
-  return { modules, packages, uncompiled, hasDefaultExport: scan(entry)?.hasDefaultExport ?? false };
+  return {
+    modules,
+    files: [...files.keys()],
+    packages,
+    uncompiled,
+    hasDefaultExport: scan(entry)?.hasDefaultExport ?? false,
+  };
 }
 
 /** Returns undefined for a syntax error. Unlike `scan`, `scanImports` runs no macro. */

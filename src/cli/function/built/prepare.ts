@@ -26,14 +26,15 @@ import { packagesNamedBy } from "../unbundled.ts";
 import { findUnsupported } from "../unsupported.ts";
 import { findProjectWrites, writesOutsideData } from "../writes.ts";
 import { listSources, warnOfOldBuild } from "./build.ts";
-import { collectServerFiles, targetOf } from "./files.ts";
+import { collectServerFiles, targetOf, withoutSecrets } from "./files.ts";
 import { BUILD_FOLDERS, type Framework, topFolderOf } from "./frameworks.ts";
 import { type OwnCode, readOwnCode } from "./own-code.ts";
 import { findStart, type Server } from "./start.ts";
 
 const STAYS_BUNDLED =
   "it stays in the form of davit 0.3.0, which may lack files. To send the built project as it is, add --start auto, or in a Compose file start: auto. The value bundle ends this warning";
-const NO_CODE: OwnCode = { modules: [], packages: [], uncompiled: [], hasDefaultExport: false };
+const DATA_IMPORT = "the volume takes the place of data/, so move code and JSON out of it: the program imports";
+const NO_CODE: OwnCode = { modules: [], files: [], packages: [], uncompiled: [], hasDefaultExport: false };
 /** Where other platforms look for the functions of a site. */
 const FUNCTION_FOLDERS = ["api", "functions", "netlify/functions"];
 
@@ -41,9 +42,14 @@ const FUNCTION_FOLDERS = ["api", "functions", "netlify/functions"];
  * `path` is absolute. Without `start`, the function may have been deployed by an earlier release, so it is bundled if
  * that is possible. Errors are returned as problems.
  */
-export async function prepareFunction(path: string, cwd: string, start: string | undefined): Promise<BundleResult> {
+export async function prepareFunction(
+  path: string,
+  cwd: string,
+  start: string | undefined,
+  hasData = false,
+): Promise<BundleResult> {
   if (start === START_BUNDLE) return await bundleWithFiles(path, cwd);
-  const { project, missingBuild } = readBuiltProject(path, cwd, start ?? START_AUTO);
+  const { project, missingBuild } = readBuiltProject(path, cwd, start ?? START_AUTO, hasData);
   if (project !== undefined && start !== undefined) return project;
   const bundle = await bundleWithFiles(path, cwd);
   const withWarning = (message: string): BundleResult => ({ ...bundle, warnings: [...bundle.warnings, { message }] });
@@ -62,6 +68,7 @@ function readBuiltProject(
   path: string,
   cwd: string,
   start: string,
+  hasData: boolean,
 ): { readonly project?: BundleResult | undefined; readonly missingBuild?: string } {
   const { entry, wrangler, problems } = readProject(path, cwd);
   const isProject = existsSync(join(path, "package.json")) && wrangler === undefined && problems.length === 0;
@@ -72,7 +79,8 @@ function readBuiltProject(
     const found = findStart(root, start, entry && join(root, relative(path, entry)));
     if (found.kind === "none") return found;
     return {
-      project: found.kind === "site" ? prepareSite(root, found.framework) : prepareServer(root, cwd, found, start),
+      project:
+        found.kind === "site" ? prepareSite(root, found.framework) : prepareServer(root, cwd, found, start, hasData),
     };
   } catch (error) {
     return { project: refusal(path, reasonOf(error)) };
@@ -81,7 +89,7 @@ function readBuiltProject(
 
 function prepareSite(root: string, { file, isSinglePage }: Framework): BundleResult {
   const folder = join(root, dirname(file));
-  const site = siteBundle(folder, { folder, ...(isSinglePage && { fallback: "index.html" }) });
+  const { project, ...site } = siteBundle(folder, { folder, ...(isSinglePage && { fallback: "index.html" }) });
   const sources = listSources(root);
   const warnings = [
     ...warnOfOldBuild(root, sources, [join(root, file)]),
@@ -90,9 +98,19 @@ function prepareSite(root: string, { file, isSinglePage }: Framework): BundleRes
     ),
   ];
   const asIs = { variables: { [FILE_VARIABLES.start]: START_AUTO }, caches: [] };
+  const checked =
+    project &&
+    functionProject(folder, project, (request) => {
+      const files = project.collect(request);
+      try {
+        return { code: site.files, files: withoutSecrets(files, request) };
+      } catch (error) {
+        return { code: site.files, files: { ...files, problems: [`${FILES_PROBLEM}: ${reasonOf(error)}`] } };
+      }
+    });
   return {
     ...site,
-    ...(site.project && { project: { ...site.project, asIs } }),
+    ...(checked && { project: { ...checked, asIs } }),
     summary: `the function is the static site in ${dirname(file)}`,
     warnings: warnings.map((message) => ({ message })),
     sources,
@@ -100,7 +118,13 @@ function prepareSite(root: string, { file, isSinglePage }: Framework): BundleRes
 }
 
 /** Returns undefined if only a bundle of the sources can run. */
-function prepareServer(root: string, cwd: string, server: Server, start: string): BundleResult | undefined {
+function prepareServer(
+  root: string,
+  cwd: string,
+  server: Server,
+  start: string,
+  hasData: boolean,
+): BundleResult | undefined {
   const { entry, owner, framework, command } = server;
   const first = owner === undefined ? entry : command.words.slice(1).find((word) => SOURCE_FILE_PATTERN.test(word));
   const own = first === undefined || framework?.only !== undefined ? NO_CODE : readOwnCode(root, join(root, first));
@@ -109,6 +133,8 @@ function prepareServer(root: string, cwd: string, server: Server, start: string)
     framework === undefined || folderOf(path) !== topFolderOf(framework.file);
   const mayBundle = start === START_AUTO && owner === undefined && entry !== framework?.file;
   if (mayBundle && own.uncompiled.some(isWritten)) return undefined;
+  const hidden = hasData ? own.files.find((path) => folderOf(path) === DATA_LINK) : undefined;
+  if (hidden !== undefined) return mayBundle ? undefined : refusal(hidden, `${DATA_IMPORT} ${relative(root, hidden)}`);
   const written = own.modules.filter(isWritten);
   const texts = written.map((path) => readSource(path, cwd));
   const unsupported = findUnsupported(
@@ -165,11 +191,8 @@ function collect({ root, server, own, written }: ServerProject, request: FileReq
     if (!request.findsFiles) throw new Error("the project runs from its files. Remove --files none, or files: false");
     const imported = server.framework === undefined ? own.packages : [];
     const mentioned = [...own.packages, ...packagesNamedBy(written)];
-    const secretFiles = (request.secretFiles ?? []).flatMap((path) => (existsSync(path) ? realpathSync(path) : []));
-    const files = collectServerFiles(
-      { root, secretFiles, server, imported, mentioned, hasData: request.hasData },
-      named,
-    );
+    const all = collectServerFiles({ root, server, imported, mentioned, hasData: request.hasData }, named);
+    const files = withoutSecrets(all, request);
     // Among the assets, only the files that were checked for server code may be sent.
     const checked = new Set(named.entries.map(({ path }) => path));
     const { assets } = named;
