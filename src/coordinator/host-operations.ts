@@ -23,7 +23,7 @@ import { createAgentShell } from "./agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "./agent-client/client.ts";
 import { createHostStream } from "./agent-client/host-stream.ts";
 import { createVolumeOperations } from "./agent-client/volume-operations.ts";
-import type { BackendInput } from "./backend.ts";
+import type { BackendInput } from "./backend-input.ts";
 import { commandContextFactory } from "./command-context.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";

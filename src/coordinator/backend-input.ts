@@ -1,0 +1,86 @@
+// Lists the parts of the coordinator on which the API's backend is built.
+
+import type { Backend } from "../api/backend.ts";
+import { DavitError } from "../core/model/errors.ts";
+import type { NodeId } from "../core/model/ids.ts";
+import type { Node } from "../core/model/records.ts";
+import type { HostCommands } from "../ports/host-shell.ts";
+import type { Store } from "../ports/store.ts";
+import type { AgentCalls } from "./agent-client/agent-calls.ts";
+import type { AuditLogController } from "./audit-log-controller.ts";
+import type { ContextSources } from "./command-context.ts";
+import type { CommitQueue } from "./commit-queue.ts";
+import type { Coordinator } from "./coordinator.ts";
+import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
+import type { NodeJoiner } from "./nodes/join.ts";
+import type { AccessLinks } from "./nodes/node-access.ts";
+import type { StagingCleanupController } from "./volumes/staging-cleanup-controller.ts";
+import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
+import type { VolumeClient } from "./volumes/volume-client.ts";
+import type { VolumeStoreClient } from "./volumes/volume-store-client.ts";
+import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
+
+export type BackendInput = ContextSources & {
+  readonly queue: CommitQueue;
+  readonly store: Pick<Store, "events" | "audit">;
+  readonly coordinator: Pick<
+    Coordinator,
+    | "worldOf"
+    | "onChange"
+    | "statusMessageOf"
+    | "connectionFailureOf"
+    | "needsUpgrade"
+    | "refusalReasonOf"
+    | "coordinatorPauseOf"
+    | "routesLagMs"
+  > &
+    Partial<Pick<Coordinator, "displayedState">>;
+  readonly joins: Pick<NodeJoiner, "join" | "joiningHosts">;
+  readonly invitations: { readonly invite: Backend["inviteNode"] };
+  readonly upgrades: Pick<AgentUpgrades, "upgrade">;
+  readonly upgradeProgressOf?: (id: NodeId) => string | undefined;
+  readonly calls: AgentCalls;
+  readonly volumes: Pick<
+    VolumeClient,
+    | "sizes"
+    | "findContinued"
+    | "fingerprint"
+    | "checkOldData"
+    | "listFiles"
+    | "exportArchive"
+    | "importArchive"
+    | "discardStaging"
+  >;
+  readonly volumeStore: Pick<VolumeStoreClient, "list">;
+  readonly transfers: Pick<VolumeTransferController, "checkMove">;
+  readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
+  readonly stagingCleanup: Pick<StagingCleanupController, "checkAgain">;
+  /** Returns the reason why the host of a removed node has not been cleaned up yet. */
+  readonly cleanupMessageOf: (id: NodeId) => string;
+  /** If davit has found a lost node at a new address, returns the command with which a user can set that address. */
+  readonly addressAdviceFor: (node: Node) => { readonly message: string; readonly address: string } | undefined;
+  readonly links: AccessLinks;
+  readonly shell: (node: Node) => Promise<HostCommands>;
+  readonly encrypt: (text: string) => string;
+  readonly encryptSecret: Backend["encryptSecret"];
+  /** Maps a certificate's name to a stable number from 0 to 1, which spreads renewals over time. */
+  readonly jitterOf: (name: string) => number;
+  readonly epoch: number;
+  readonly auditLog: Pick<AuditLogController, "add" | "flush">;
+  readonly blobs: Backend["blobs"];
+  readonly backup: Backend["backup"];
+  readonly recovery: Backend["recoveryInfo"];
+  readonly notifications: Backend["notifications"];
+  readonly standby: Backend["standby"];
+  readonly usage: Backend["usage"];
+  readonly controllers: Backend["controllers"];
+  readonly dashboardStatusOf: Backend["dashboardStatusOf"];
+  readonly ownNodeId: Backend["ownNodeId"];
+  readonly storage: Backend["storageStatus"];
+};
+
+export function nodeOf({ queue }: BackendInput, id: NodeId): Node {
+  const node = queue.state.node.get(id);
+  if (node === undefined) throw new DavitError("not_found", `there is no node ${id}: it was removed`);
+  return node;
+}
