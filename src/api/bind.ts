@@ -11,7 +11,7 @@ import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { otherStackError } from "../core/model/stack-name.ts";
 import type { MutationResult } from "./backend.ts";
-import { confinedRefusalOf, remedyOfRefusal } from "./confined/endpoints.ts";
+import { confinedRefusalOf, type Refusal } from "./confined/endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
 import { openapiRoute } from "./openapi.ts";
 import { problemResponse } from "./errors.ts";
@@ -154,15 +154,15 @@ function checkAccess(api: BindContext, c: ApiContext, access: Access, action: st
 
 /** Throws `forbidden` if the caller is confined (sees only certain stacks) and the endpoint refuses such callers. */
 function checkConfinement({ deps }: BindContext, c: ApiContext, { route }: AnyEndpoint, action: string): void {
-  const reason = confinedRefusalOf(route);
-  if (reason !== undefined) refuseIfConfined(deps, c.get("actor"), { action, subject: c.req.path, reason });
+  const refusal = confinedRefusalOf(route);
+  if (refusal !== undefined) refuseIfConfined(deps, c.get("actor"), { action, subject: c.req.path, ...refusal });
 }
 
-/** Throws `forbidden` if the caller is confined. `reason` is the end of the sentence that refuses the request. */
+/** Throws `forbidden` if the caller is confined. */
 export function refuseIfConfined(
   deps: ApiDependencies,
   actor: Actor,
-  { action, subject, reason }: { readonly action: string; readonly subject: string; readonly reason: string },
+  { action, subject, reason, hint }: Refusal & { readonly action: string; readonly subject: string },
 ): void {
   const pattern = confinementOfScopes(actor.scopes);
   if (pattern === undefined) return;
@@ -170,7 +170,7 @@ export function refuseIfConfined(
   deps.backend.auditDeniedRequest(
     truncateAuditEntry({ actor: actor.name, action, subject, outcome: "refused", message }),
   );
-  throw new DavitError("forbidden", `permission denied: ${message}`, { hint: remedyOfRefusal(reason, pattern) });
+  throw new DavitError("forbidden", `permission denied: ${message}`, { hint: hint(pattern) });
 }
 
 /**

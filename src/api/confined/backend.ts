@@ -14,7 +14,13 @@ import {
   type Confinement,
 } from "../../core/confinement/confine.ts";
 import { splitForeignNames } from "../../core/confinement/foreign-names.ts";
-import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../../core/confinement/hidden-texts.ts";
+import {
+  filteredError,
+  type TextFilter,
+  textFilter,
+  withAdminNotes,
+  addressFilter,
+} from "../../core/confinement/hidden-texts.ts";
 import { visibleState } from "../../core/confinement/visible-state.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -25,6 +31,8 @@ import { matchesStack } from "../../core/model/stack-name.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Backend, EventPage, TaskLogLine } from "../backend.ts";
 import type { UsageBackend } from "../usage-backend.ts";
+import { type Refusal, REFUSED_WHOLE_CLUSTER } from "./endpoints.ts";
+import { applyVerdicts, BACKEND_VERDICTS, NOTIFICATION_VERDICTS, STANDBY_VERDICTS, type Verdicts } from "./verdicts.ts";
 
 /** The number of events that are read at once while searching for the events of the token's stacks. */
 const EVENT_PAGE_SIZE = 500;
@@ -48,8 +56,21 @@ export function confinedBackend(
     if (cache?.count !== count) cache = { count, state: visibleState(backend.world().state, pattern) };
     return cache.state;
   };
-  return {
-    ...backend,
+  const errors = {
+    refuse: (): never => {
+      throw refusalError(confinement, REFUSED_WHOLE_CLUSTER);
+    },
+    // A stream sends the errors of nodes as notes, which bypass the handlers' filter.
+    onRejection: (error: unknown): never => {
+      throw filteredError(error, addressFilter(backend.world().state, pattern));
+    },
+  };
+  const verdicts: Verdicts<Backend> = {
+    ...BACKEND_VERDICTS,
+    standby: applyVerdicts(backend.standby, STANDBY_VERDICTS, errors),
+    notifications: applyVerdicts(backend.notifications, NOTIFICATION_VERDICTS, errors),
+    // All stacks share the layers of images, which are found by their digests.
+    blobs: backend.blobs,
     world: () => ({ ...backend.world(), state: ownState(), metrics: new Map() }),
     ...confinedActions(backend, confinement),
     ...confinedEvents(backend, pattern),
@@ -71,6 +92,7 @@ export function confinedBackend(
     nodeSessionStatus: () => ({ message: "", needsUpgrade: false, routesLagMs: 0 }),
     joiningHosts: () => [],
   };
+  return applyVerdicts(backend, verdicts, errors);
 }
 
 /** A search lasts until its reader has read everything, so a slow reader could block the logs of all other stacks. */
@@ -217,7 +239,7 @@ function confinedEvents(backend: Backend, pattern: string) {
   } satisfies Partial<Backend>;
 }
 
-function confinedUsage(usage: UsageBackend, ownState: () => State, { token, pattern }: Confinement): UsageBackend {
+function confinedUsage(usage: UsageBackend, ownState: () => State, confinement: Confinement): UsageBackend {
   return {
     currentUsage: async () => {
       const { at, nodes, services, tasks, missing } = await usage.currentUsage();
@@ -233,11 +255,15 @@ function confinedUsage(usage: UsageBackend, ownState: () => State, { token, patt
     rawCounters: async () => [],
     history: async (key, seconds) => {
       if (ownState().service.has(key)) return await usage.history(key, seconds);
-      throw new DavitError(
-        "forbidden",
-        `permission denied: the token '${token}' is confined to the stack ${pattern}, but this is the usage of all stacks`,
-        { hint: "ask for the usage of one service" },
-      );
+      throw refusalError(confinement, {
+        reason: "this is the usage of all stacks",
+        hint: () => "ask for the usage of one service",
+      });
     },
   };
+}
+
+function refusalError({ token, pattern }: Confinement, { reason, hint }: Refusal): DavitError {
+  const message = `permission denied: the token '${token}' is confined to the stack ${pattern}, but ${reason}`;
+  return new DavitError("forbidden", message, { hint: hint(pattern) });
 }

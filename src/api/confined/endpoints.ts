@@ -1,35 +1,43 @@
 // Lists which endpoints a confined token may call. A confined token is an API token that is restricted to certain
 // stacks and has no access to the hosts. If an endpoint has no rule here, the file does not compile.
 // The token's role is still checked for an allowed endpoint. The endpoint's handler gets the restricted backend from
-// backend.ts. Before you allow an endpoint, check that this backend restricts every method that the handler calls.
+// backend.ts.
 
 import type { Api } from "../../contract/api.ts";
 
+/** `reason` ends the sentence that refuses a request. `hint` says what a token for this pattern can do instead. */
+export type Refusal = { readonly reason: string; readonly hint: (pattern: string) => string };
+
 const ALLOWED = Symbol("allowed");
-const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
-const REFUSED_SHARED_SECRET = "this command is for secrets that stacks share";
-export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
-
-/** Returns what a token for `pattern` can do instead of the request that was refused for this reason. */
-export function remedyOfRefusal(reason: string, pattern: string): string {
-  const stack = pattern.replace("*", "1");
-  const flag = stack === pattern ? `--stack ${stack}` : `--stack with one stack, such as ${stack},`;
-  if (reason === REFUSED_SHARED_SECRET)
+export const REFUSED_WHOLE_CLUSTER: Refusal = {
+  reason: "this request is about the whole cluster",
+  hint: () => "ask an admin",
+};
+const REFUSED_RENEWAL: Refusal = {
+  ...REFUSED_WHOLE_CLUSTER,
+  reason: "only admins renew certificates before their time",
+};
+const REFUSED_SHARED_SECRET: Refusal = {
+  reason: "this command is for secrets that stacks share",
+  hint: (pattern) => {
+    const stack = pattern.replace("*", "1");
+    const flag = stack === pattern ? `--stack ${stack}` : `--stack with one stack, such as ${stack},`;
     return `for one of the stack's own, declare it in the Compose file and deploy, or use davit secret with ${flag} and a name that starts with ${stack}_`;
-  if (reason === REFUSED_OTHER_BACKUPS)
-    return "leave out --from and --from-volume to use the volume's own backups, or ask an admin";
-  return "ask an admin";
-}
+  },
+};
+export const REFUSED_OTHER_BACKUPS: Refusal = {
+  reason: "this request can read the backups of any stack",
+  hint: () => "leave out --from and --from-volume to use the volume's own backups, or ask an admin",
+};
 
-/** Either ALLOWED, or the end of the sentence that refuses the request. */
-const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
+const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | Refusal>> = {
   "GET /v1/audit": REFUSED_WHOLE_CLUSTER,
   "GET /v1/authority": ALLOWED,
   "GET /v1/backup": REFUSED_WHOLE_CLUSTER,
   "GET /v1/certificates": ALLOWED,
   "PUT /v1/certificates/{name}": REFUSED_WHOLE_CLUSTER,
   "DELETE /v1/certificates/{name}": REFUSED_WHOLE_CLUSTER,
-  "POST /v1/certificates/{name}/renew": "only admins renew certificates before their time",
+  "POST /v1/certificates/{name}/renew": REFUSED_RENEWAL,
   "GET /v1/configs": ALLOWED,
   "GET /v1/configs/{name}": ALLOWED,
   "PUT /v1/configs/{name}": ALLOWED,
@@ -180,7 +188,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
 };
 
 /** Returns why confined tokens cannot use an endpoint, or undefined if they can. */
-export function confinedRefusalOf(route: string): string | undefined {
+export function confinedRefusalOf(route: string): Refusal | undefined {
   const rule = Object.hasOwn(ENDPOINT_RULES, route) ? ENDPOINT_RULES[route as keyof Api] : REFUSED_WHOLE_CLUSTER;
   return rule === ALLOWED ? undefined : rule;
 }

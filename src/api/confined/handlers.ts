@@ -6,7 +6,6 @@ import type { Contract } from "../../contract/api.ts";
 import { resolveService } from "../../core/commands/resolve.ts";
 import { addressFilter, filteredError, textFilter } from "../../core/confinement/hidden-texts.ts";
 import { missingImageGrants } from "../../core/grants/missing-grants.ts";
-import type { Backend } from "../backend.ts";
 import type { Handlers } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
@@ -38,11 +37,7 @@ export function handlersByCaller(
     for (const [id, entry] of byToken) if (deps.streams.tokenErrorOf(entry.actor) !== undefined) byToken.delete(id);
     const confined = {
       ...deps,
-      backend: withoutAddressesInRejections(
-        deps,
-        pattern,
-        confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount, searches),
-      ),
+      backend: confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount, searches),
       confinedGrantViews: () => grantViews(deps.backend.world().state, deps.backend.nowMs(), pattern),
     };
     const handlers = withoutAddressesInErrors(deps, pattern, {
@@ -67,23 +62,6 @@ function withoutAddressesInErrors({ backend }: ApiDependencies, pattern: string,
     }
   };
   return Object.fromEntries(Object.entries(handlers).map(([route, handle]) => [route, wrap(handle)])) as AllHandlers;
-}
-
-/** Hides node addresses in backend errors. A stream sends such errors as notes, which bypass the handlers' filter. */
-function withoutAddressesInRejections({ backend }: ApiDependencies, pattern: string, confined: Backend): Backend {
-  const rethrow = (error: unknown): never => {
-    throw filteredError(error, addressFilter(backend.world().state, pattern));
-  };
-  const wrap =
-    (method: (...args: readonly unknown[]) => unknown) =>
-    (...args: readonly unknown[]): unknown => {
-      const result = method(...args);
-      return result instanceof Promise ? result.catch(rethrow) : result;
-    };
-  const methods = Object.entries(confined).flatMap(([name, value]) =>
-    typeof value === "function" ? [[name, wrap(value as Parameters<typeof wrap>[0])]] : [],
-  );
-  return { ...confined, ...(Object.fromEntries(methods) as Partial<Backend>) };
 }
 
 /** These responses depend on the other stacks too, so they are computed from the whole state, then filtered. */

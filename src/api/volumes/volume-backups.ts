@@ -182,7 +182,7 @@ async function resolveSourceSnapshots(
   action: string,
   { ref, from, node }: { readonly ref: string; readonly from: BackupSourceRequest; readonly node?: string | undefined },
 ): Promise<{ readonly source: BackupSource; readonly snapshots: readonly Snapshot[]; readonly volume?: Volume }> {
-  refuseIfConfined(deps, actor, { action, subject: ref, reason: REFUSED_OTHER_BACKUPS });
+  refuseIfConfined(deps, actor, { action, subject: ref, ...REFUSED_OTHER_BACKUPS });
   requireStackAccess(deps, actor, action, undefined);
   const world = deps.backend.world();
   const volume = [...world.state.volume.values()].find(({ id, name }) => id === ref || name === ref);

@@ -1,6 +1,7 @@
 // Tests through the API what a confined token sees of the cluster.
 
 import { describe, expect, test } from "vitest";
+import { confinedBackend } from "../../../src/api/confined/backend.ts";
 import { confinedRefusalOf } from "../../../src/api/confined/endpoints.ts";
 import { ENDPOINTS } from "../../../src/contract/api.ts";
 import { NodeLogs } from "../../fakes/node-logs.ts";
@@ -67,7 +68,21 @@ describe("what a confined token sees", () => {
   test("a token that is confined to a stack can call neither an admin endpoint nor an endpoint without an access rule", () => {
     const open = [...ENDPOINTS.values()].filter(({ route }) => confinedRefusalOf(route) === undefined);
     expect(open.filter(({ access }) => access === "admin")).toEqual([]);
-    expect(confinedRefusalOf("GET /v1/new")).toContain("whole cluster");
+    expect(confinedRefusalOf("GET /v1/new")?.reason).toContain("whole cluster");
+  });
+
+  test("a confined token's handlers cannot call a method of the backend that is refused or has no verdict", async () => {
+    const { backend } = await serve();
+    const extended = Object.assign(backend, { newMethod: () => "open" });
+    const confined = confinedBackend(extended, { token: "ci", pattern: "ci" }, () => 0, new Map());
+    expect(confined).not.toHaveProperty("newMethod");
+    for (const act of [
+      () => confined.recoveryInfo(),
+      () => confined.standby.members(),
+      () => confined.notifications.messages(),
+    ])
+      expect(act).toThrow("the token 'ci' is confined to the stack ci");
+    expect(confined.revision()).toBe(backend.revision());
   });
 
   test("an endpoint that confined tokens may not use refuses them with a reason, and the audit log records the refusal", async () => {
