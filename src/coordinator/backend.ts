@@ -3,13 +3,8 @@
 
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, NodeSessionStatus, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
-import type { Command, CommandContext } from "../core/commands/command.ts";
-import { withinLimits } from "../core/commands/limits.ts";
-import { guardDisputedNames } from "../core/confinement/disputed-names.ts";
-import { recordFormerNames } from "../core/confinement/former-names.ts";
-import { guardSecretValues } from "../core/confinement/secret-values.ts";
-import { guardSharedNames } from "../core/confinement/shared-names.ts";
-import { guardTokenContent } from "../core/confinement/token-content.ts";
+import type { CommandContext } from "../core/commands/command.ts";
+import { guarded } from "../core/confinement/guard.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { Node, Task } from "../core/model/records.ts";
@@ -247,12 +242,6 @@ function execQuery({ argv, tty, cols, rows, user, workingDir, env }: TaskExecOpt
     ...(workingDir === undefined ? {} : { workdir: workingDir }),
     ...(env === undefined ? {} : { env: JSON.stringify(env) }),
   };
-}
-
-/** Adds the checks that hold for the commands of all callers. */
-function guarded<Result>(command: Command<Result>): Command<Result> {
-  const withNamesChecked = guardDisputedNames(guardSharedNames(guardTokenContent(recordFormerNames(command))));
-  return withinLimits(guardSecretValues(withNamesChecked));
 }
 
 function imageCalls(input: BackendInput): Pick<Backend, "inspectImage" | "resolveImage" | "checkLogin"> {

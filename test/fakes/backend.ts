@@ -8,7 +8,8 @@ import type { Backend, JoiningHost, TaskLogLine } from "../../src/api/backend.ts
 import { encrypt, decrypt } from "../../src/auth/encryption.ts";
 import { createSecretEncrypter } from "../../src/auth/secret-values.ts";
 import { initializeState } from "../../src/coordinator/assemble.ts";
-import { type BackendInput, createBackend } from "../../src/coordinator/backend.ts";
+import type { BackendInput } from "../../src/coordinator/backend-input.ts";
+import { createBackend } from "../../src/coordinator/backend.ts";
 import { createBackupRunner } from "../../src/coordinator/state-backups/backups.ts";
 import { createJitter } from "../../src/coordinator/certificates/create-controller.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";

@@ -4,15 +4,9 @@
 
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import {
-  MEASURED_KINDS,
-  type MeasuredState,
-  measureStacks,
-  selectorOf,
-  type StackSize,
-  taskCountOf,
-} from "../facts/stack-size.ts";
+import { type MeasuredState, measureStacks, selectorOf, type StackSize, taskCountOf } from "../facts/stack-size.ts";
 import { deepEqual } from "../model/canonical.ts";
+import { stateAfter } from "../model/draft-state.ts";
 import { DavitError } from "../model/errors.ts";
 import {
   formatAmount,
@@ -28,7 +22,7 @@ import {
 import type { Change } from "../model/records.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../model/stack-name.ts";
-import { applyChanges, emptyState, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import { MAX_REPLICAS } from "./checks/check-spec.ts";
 import { type Command, unchanged } from "./command.ts";
@@ -43,17 +37,18 @@ export function sizeOfScope(state: MeasuredState, scope: string | undefined): St
   return measureStacks(state, selectorOf(scope));
 }
 
-/**
- * Makes a command throw `too_large` if it takes a stack past a limit. With `pattern`, checks the sum of the pattern's
- * stacks instead, because a token with a pattern can create any number of stacks.
- */
-export function withinLimits<Result>(command: Command<Result>, pattern?: string): Command<Result> {
+/** Throws `too_large` if the changes take a stack past a limit. */
+export function checkLimits(before: State, after: State, changes: readonly Change[]): void {
+  for (const stack of new Set(changes.flatMap(stacksThatMayGrow)))
+    checkGrowth(before, stack, sizeOfScope(after, stack));
+}
+
+/** Applies the limits to the sum of the pattern's stacks, because a token with a pattern can create any number of them. */
+export function withinLimits<Result>(command: Command<Result>, pattern: string): Command<Result> {
   return (state, context) => {
-    const outcome = command(state, pattern === undefined ? context : { ...context, limitedPattern: pattern });
-    const stacks = new Set(outcome.changes.flatMap(stacksThatMayGrow));
-    if (stacks.size === 0) return outcome;
-    const next = measuredStateAfter(state, outcome.changes);
-    for (const scope of pattern === undefined ? stacks : [pattern]) checkGrowth(state, scope, sizeOfScope(next, scope));
+    const outcome = command(state, { ...context, limitedPattern: pattern });
+    if (outcome.changes.flatMap(stacksThatMayGrow).length > 0)
+      checkGrowth(state, pattern, sizeOfScope(stateAfter(state, outcome.changes), pattern));
     return outcome;
   };
 }
@@ -117,17 +112,6 @@ function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
   const hasStack =
     kind === "service" || kind === "volume" || kind === "network" || kind === "secret" || kind === "image";
   return hasStack ? [record.stack] : [];
-}
-
-/**
- * Returns the state after the changes. Copies only the kinds of records that are measured, because copying all tasks of
- * a large cluster would be slow.
- */
-function measuredStateAfter(state: State, changes: readonly Change[]): MeasuredState {
-  const copies = Object.fromEntries(MEASURED_KINDS.map((kind) => [kind, new Map<string, unknown>(state[kind])]));
-  const next = { ...emptyState(), ...copies };
-  applyChanges(next, changes);
-  return { ...next, node: state.node };
 }
 
 /** Sets limits for a stack or a pattern, or without `stack` for all stacks. Null removes a setting. */

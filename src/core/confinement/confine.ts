@@ -9,12 +9,13 @@ import { mountedTogether } from "../facts/volume-users.ts";
 import { currentVersion } from "../facts/current-version.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
+import { stateAfter } from "../model/draft-state.ts";
 import { DavitError } from "../model/errors.ts";
 import { countsInOldTasks, isValidGrant, renderGrants } from "../model/grants.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
-import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
+import { type State, versionKey } from "../model/world.ts";
 import { builtImageViolations } from "./built-images.ts";
 import {
   earlierBackupViolations,
@@ -64,8 +65,7 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     };
     const outcome = command(before, { ...context, isConfined: true, authorizeStack });
     if (outcome.changes.length === 0) return outcome;
-    const after = copyState(before);
-    applyChanges(after, outcome.changes);
+    const after = stateAfter(before, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
     for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, after, change);
     if (outcome.changes.some(affectsVolumeData)) checkVolumeOwnersAreKnown(before);

@@ -3,45 +3,36 @@
 // cannot tell who is right. So the service keeps running, and the object gets no new owner, user, import, restore or
 // secret value. Services that already refer to it can still start. Pure.
 
-import { throwIfInvalid, type ValidationError } from "../commands/checks/validation-error.ts";
-import type { Command } from "../commands/command.ts";
 import { mayBeTokenVersion } from "../facts/confined-stacks.ts";
 import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { hasTerminated } from "../facts/tasks.ts";
+import { isOthers } from "../grants/owners.ts";
 import { deepEqual } from "../model/canonical.ts";
-import { grantOf, isGranted, renderGrants } from "../model/grants.ts";
+import { grantOf, isGranted } from "../model/grants.ts";
 import type { Change, ServiceVersion } from "../model/records.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
-import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
+import { type State, versionKey } from "../model/world.ts";
 import { versionsInUse } from "../grants/missing-grants.ts";
-import { confinedStacks, nameClashError } from "./shared-names.ts";
+import type { Commit, Exposure } from "./exposure.ts";
 import { StackScope } from "../grants/stack-scope.ts";
 
 type DataObject = { readonly kind: "volume" | "secret"; readonly name: string };
 /** `userStack` is set if a service of that stack starts to use the object. */
 type AffectedObject = DataObject & { readonly userStack?: string | undefined };
 
-/** Makes a command throw `conflict` if it claims, fills or starts to use an object whose name is disputed. */
-export function guardDisputedNames<Result>(command: Command<Result>): Command<Result> {
-  return (before, context) => {
-    const outcome = command(before, context);
-    const stacks = outcome.changes.length === 0 ? [] : confinedStacks(before);
-    if (stacks.length === 0) return outcome;
-    const after = copyState(before);
-    applyChanges(after, outcome.changes);
-    const affected: readonly AffectedObject[] = [
-      ...outcome.changes.flatMap((change) => affectedObjects(before, after, change)),
-      ...releasedVolumes(before, after),
-    ];
-    const errors = stacks.flatMap((stack) => {
-      const objects = affected.filter(({ name, userStack }) => name.startsWith(`${stack}_`) && userStack !== stack);
-      return objects.length === 0 ? [] : disputeErrors(after, stack, objects, outcome.isConfined === true);
-    });
-    throwIfInvalid(errors.length === 1 ? `use ${errors[0]?.where}` : "use these names", errors);
-    return outcome;
-  };
+/** Finds the objects with a disputed name that the commit claims, fills or starts to use. */
+export function disputedNames({ before, after, changes, stacks }: Commit): readonly Exposure[] {
+  if (stacks.length === 0) return [];
+  const affected: readonly AffectedObject[] = [
+    ...changes.flatMap((change) => affectedObjects(before, after, change)),
+    ...releasedVolumes(before, after),
+  ];
+  return stacks.flatMap((stack) => {
+    const objects = affected.filter(({ name, userStack }) => name.startsWith(`${stack}_`) && userStack !== stack);
+    return objects.length === 0 ? [] : disputesOf(after, stack, objects);
+  });
 }
 
 /** Returns what the change gives a new owner, new contents or a new user. */
@@ -85,26 +76,21 @@ function releasedVolumes(before: State, after: State): readonly DataObject[] {
     .map((volume) => ({ kind: "volume", name: declaredVolumeName(volume) }));
 }
 
-function disputeErrors(
-  state: State,
-  stack: string,
-  objects: readonly DataObject[],
-  isConfined: boolean,
-): readonly ValidationError[] {
+function disputesOf(state: State, stack: string, objects: readonly DataObject[]): readonly Exposure[] {
   const scope = new StackScope(state, stack);
-  const others = objects.filter((one) => scope.isOthers(one.kind, one.name) && !isGranted(scope.grants, keyOf(one)));
+  const others = objects.filter(
+    (one) => isOthers(scope.ownerOf(one.kind, one.name)) && !isGranted(scope.grants, keyOf(one)),
+  );
   if (others.length === 0) return [];
   const uses = versionsInUse(state, stack)
     .filter((version) => mayBeTokenVersion(state, version) && mayRun(state, version))
     .flatMap(({ spec }) => objectsOf(spec).map((object) => ({ key: keyOf(object), service: spec.name })));
   const usesByKey = Map.groupBy(uses, ({ key }) => key);
-  return [...new Map(others.map((one) => [keyOf(one), one]))].flatMap(([key, object]) => {
+  return [...new Map(others.map((one) => [keyOf(one), one]))].flatMap(([key, { kind, name }]) => {
     const services = [...new Set(usesByKey.get(key)?.map(({ service }) => service))];
     if (services.length === 0) return [];
-    const message = `the confined stack ${stack} uses it in ${services.join(", ")}, but does not own it and has no grant for it`;
-    const claim = object.kind === "volume" && scope.isUnclaimedVolume(object.name);
-    const hint = `run davit service rm ${services.join(" ")}, and wait until the tasks have stopped. ${claim ? `If the data belongs to ${stack}, deploy ${stack} instead. ` : ""}To share it: davit grant add ${stack} ${renderGrants([key])}`;
-    return [nameClashError({ ...object, message, hint }, isConfined)];
+    const isUnclaimed = kind === "volume" && scope.isUnclaimedVolume(name);
+    return { cause: "disputed_name", stack, kind, name, services, isUnclaimed };
   });
 }
 

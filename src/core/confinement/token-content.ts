@@ -1,26 +1,23 @@
-// Keeps what a confined token has written from running with a setting that an admin adds later. A token writes images,
-// service versions and the backup commands of volumes. If one of them ran with a bind mount or with another stack's
-// secret, the token would get what its stack has no grant for. This file records which versions and commands come from
-// such a token, and checks the changes of all other callers inside the commit. Pure.
+// Records what a confined token has written: images, service versions and the backup commands of volumes. Finds that
+// content in a service, and the settings through which it would reach outside its stack. Pure.
 
-import { throwIfInvalid, validationError, type ValidationError } from "../commands/checks/validation-error.ts";
-import type { Command, SuppliedSpecs } from "../commands/command.ts";
+import type { SuppliedSpecs } from "../commands/command.ts";
 import { backupHooksOf } from "../commands/volumes/backup-hooks.ts";
 import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
 import { currentVersion } from "../facts/current-version.ts";
 import { declaredVolumeName, templateMounts } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { deepEqual } from "../model/canonical.ts";
-import { reachesOutside, renderGrants } from "../model/grants.ts";
+import { reachesOutside } from "../model/grants.ts";
 import { isClusterImage, shortReference } from "../model/image.ts";
 import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
-import { applyChanges, copyState, type State } from "../model/world.ts";
+import type { State } from "../model/world.ts";
 import { grantsFor, versionViolations, type Violation, volumeViolations } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
 
 /** Something that a confined token has written, and that runs in a service's containers. */
-type TokenContent = {
+export type TokenContent = {
   /** Tells whether two versions of a service have the same content. */
   readonly key: string;
   /** A clause for the refusal. */
@@ -29,30 +26,7 @@ type TokenContent = {
   readonly remedy: string;
 };
 
-const NOTHING_SUPPLIED: SuppliedSpecs = { services: [], volumes: [] };
-
-/**
- * Makes a command throw `invalid_input` if it brings together a confined token's content and a setting that reaches
- * outside the stack without a grant. What a service already has is never refused, so it can always be stopped, scaled
- * and restarted, also after a grant was removed.
- */
-export function guardTokenContent<Result>(command: Command<Result>): Command<Result> {
-  return (before, context) => {
-    let supplied = NOTHING_SUPPLIED;
-    const outcome = command(before, { ...context, noteSupplied: (specs) => void (supplied = specs) });
-    const isConfined = outcome.isConfined === true;
-    const stacks = new Set(outcome.changes.flatMap(changedStacks));
-    if (stacks.size === 0 || (!isConfined && !hasTokenContent(before))) return outcome;
-    const changes = outcome.changes.map((change) => withOrigin(before, change, isConfined, supplied));
-    // `confine` has already refused a confined token all settings without a grant.
-    if (!isConfined) {
-      const after = copyState(before);
-      applyChanges(after, changes);
-      for (const stack of stacks) checkStack(before, after, stack, supplied);
-    }
-    return { ...outcome, changes };
-  };
-}
+export const NOTHING_SUPPLIED: SuppliedSpecs = { services: [], volumes: [] };
 
 /**
  * Returns the volumes whose backup commands come from a confined token, and would run in a service that has gained a
@@ -73,11 +47,7 @@ export function volumesWithExposedCommands(before: State, after: State): readonl
   });
 }
 
-function changedStacks(change: Change): readonly (string | undefined)[] {
-  return change.op === "put" && (change.kind === "service" || change.kind === "volume") ? [change.record.stack] : [];
-}
-
-function hasTokenContent({ serviceVersion, image, volume, userToken }: State): boolean {
+export function hasTokenContent({ serviceVersion, image, volume, userToken }: State): boolean {
   return (
     userToken.values().some(({ confined }) => confined) ||
     serviceVersion.values().some(({ isFromConfinedToken }) => isFromConfinedToken) ||
@@ -87,7 +57,7 @@ function hasTokenContent({ serviceVersion, image, volume, userToken }: State): b
 }
 
 /** Records whether a new service version, or the backup commands of a volume, come from a confined token. */
-function withOrigin(before: State, change: Change, isConfined: boolean, supplied: SuppliedSpecs): Change {
+export function withOrigin(before: State, change: Change, isConfined: boolean, supplied: SuppliedSpecs): Change {
   if (change.op !== "put") return change;
   if (change.kind === "volume") return { ...change, record: withCommandOrigin(before, change.record, isConfined) };
   if (change.kind !== "serviceVersion" || before.serviceVersion.has(change.record.id)) return change;
@@ -115,41 +85,8 @@ function hasSameCommands({ backup: first }: VolumeSpec, { backup: second }: Volu
   return deepEqual(first?.before, second?.before) && deepEqual(first?.after, second?.after);
 }
 
-/** Checks every service of the stack, because a change of one service or volume can affect another service. */
-function checkStack(before: State, after: State, stack: string | undefined, supplied: SuppliedSpecs): void {
-  const scope = new StackScope(after, stack ?? "");
-  const services = [...after.service.values()].filter((service) => service.stack === stack);
-  const errors = services.flatMap((service) => serviceErrors(before, after, scope, service, supplied));
-  throwIfInvalid(`change ${stack ?? errors[0]?.where}`, errors);
-}
-
-function serviceErrors(
-  before: State,
-  after: State,
-  scope: StackScope,
-  service: Service,
-  supplied: SuppliedSpecs,
-): readonly ValidationError[] {
-  const contents = tokenContentOf(after, service, supplied);
-  if (contents.length === 0) return [];
-  const settings = outsideSettingsOf(after, scope, service);
-  if (settings.length === 0) return [];
-  // The temporary service of `davit run` is compared with the service that it copies.
-  const earlier = before.service.get(service.id) ?? before.service.get(service.oneOffSourceId ?? "");
-  const earlierKeys = earlier ? tokenContentOf(before, earlier, NOTHING_SUPPLIED).map(({ key }) => key) : [];
-  const earlierGrants = earlier ? grantsFor(outsideSettingsOf(before, scope, earlier)) : [];
-  return contents.flatMap(({ key, cause, remedy }) => {
-    const added = settings.filter(({ grant = "" }) => !earlierKeys.includes(key) || !earlierGrants.includes(grant));
-    if (added[0] === undefined) return [];
-    const grant = `davit grant add ${scope.stack} ${renderGrants(grantsFor(added))}`;
-    const otherWays = `. Or put the service into another stack, or let the token have the setting: ${grant}`;
-    const hint = service.stack === undefined ? remedy : remedy + otherWays;
-    return [{ ...validationError(earlier?.name ?? service.name, `${added[0].what}, and ${cause}`), hint }];
-  });
-}
-
 /** Leaves out an image that the request names by its digest, and backup commands that the request has itself. */
-function tokenContentOf(state: State, service: Service, supplied: SuppliedSpecs): readonly TokenContent[] {
+export function tokenContentOf(state: State, service: Service, supplied: SuppliedSpecs): readonly TokenContent[] {
   const version = currentVersion(state, service);
   const reference = version.spec.template.container.image;
   const isAccepted = supplied.services.some(({ template }) =>
@@ -198,7 +135,7 @@ function hasSuppliedCommands(volume: Volume, { volumes }: SuppliedSpecs): boolea
  * Returns the settings without a grant through which the service's containers reach outside the stack. A volume's
  * driver options can mount a folder of the node, and a sidecar is on the networks of its main service.
  */
-function outsideSettingsOf(state: State, scope: StackScope, service: Service): readonly Violation[] {
+export function outsideSettingsOf(state: State, scope: StackScope, service: Service): readonly Violation[] {
   const version = currentVersion(state, service);
   const { template } = version.spec;
   const ofVolumes = [...state.volume.values()]

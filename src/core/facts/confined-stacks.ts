@@ -26,3 +26,16 @@ export function mayBeTokenVersion(state: Pick<State, "userToken">, version: Serv
   if (version.isFromConfinedToken === true) return true;
   return version.isRebuiltFromTasks === true && hasConfinedWriter(state, version.spec.stack);
 }
+
+/** Returns the stacks that a confined token can change. An ended token counts too, because its services run on. */
+export function confinedStacks(state: State): readonly string[] {
+  if (!state.userToken.values().some(({ confined }) => confined)) return [];
+  // The tasks of a removed service may still be running.
+  const specs = [...state.serviceVersion.values()].map(({ spec }) => spec);
+  const records = [...specs, ...state.volume.values(), ...state.network.values(), ...state.secret.values()];
+  const leftData = [...state.cluster.values()].flatMap(({ removedVolumesWithData = [] }) => removedVolumesWithData);
+  const stacks = new Set(
+    [...records, ...leftData, ...state.volumeDeletion.values()].flatMap(({ stack }) => stack ?? []),
+  );
+  return [...stacks].filter((stack) => hasConfinedWriter(state, stack));
+}

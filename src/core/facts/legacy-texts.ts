@@ -1,5 +1,5 @@
 // Recovers typed fields from the messages of earlier releases, whose agents and stored records have only text. The
-// patterns match what those releases wrote, so the patterns never change. No other code may depend on the wording of
+// patterns match what those releases wrote, so the patterns never change. No new code may depend on the wording of
 // davit's own messages. Pure.
 
 import type { TaskFailureCause } from "../../contract/constants.ts";

@@ -18,18 +18,17 @@ import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 import { usedConfigIds } from "./used-configs.ts";
 
 /** The kinds of records that count. */
-export const MEASURED_KINDS = [
-  "service",
-  "serviceVersion",
-  "volume",
-  "network",
-  "secret",
-  "secretValue",
-  "configFile",
-  "image",
-  "cluster",
-] as const;
-export type MeasuredState = Pick<State, (typeof MEASURED_KINDS)[number] | "node">;
+type MeasuredKind =
+  | "service"
+  | "serviceVersion"
+  | "volume"
+  | "network"
+  | "secret"
+  | "secretValue"
+  | "configFile"
+  | "image"
+  | "cluster";
+export type MeasuredState = Pick<State, MeasuredKind | "node">;
 
 /** `history` is the size of all stored versions with their configs and secrets, and of the records of images. */
 export type StackSize = Readonly<Record<Exclude<LimitName, "uploads"> | "history", number>>;

@@ -8,7 +8,8 @@ import { isClusterImage, normalizeImageName, shortReference, splitDigest } from 
 import { VOLUME_NAME } from "../model/mounts.ts";
 import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
-import type { NamedKind, StackScope } from "./stack-scope.ts";
+import type { NamedKind } from "./owners.ts";
+import type { StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
 import { isProgram } from "../model/program.ts";
 

@@ -26,7 +26,8 @@ import type {
 import type { UpdatePolicy } from "../model/update-policy.ts";
 import { PASSWORD_SECRET } from "../model/volume-backup.ts";
 import { containerRule, labelRule, own, reservedDnsNameRule } from "./container-rules.ts";
-import type { NamedKind, StackScope } from "./stack-scope.ts";
+import type { NamedKind } from "./owners.ts";
+import type { StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 
 /**
@@ -343,7 +344,9 @@ const backupRule = fields<BackupSpec>({
 export function declaredNameRule(kind: NamedKind, name: string, scope: StackScope): readonly RequiredGrant[] {
   if (scope.owns(kind, name)) return [];
   const remedy = `give the ${kind} another name`;
-  if (scope.isTaken(kind, name)) {
+  const owner = scope.ownerOf(kind, name);
+  // The stack cannot declare such a name even with a grant.
+  if (owner === "other" || owner === "lost") {
     const canBeShared = kind !== "service" && isGranted(scope.grants, grantOf(kind, name));
     const what = "has a name that is taken outside the stack";
     return [
@@ -354,7 +357,7 @@ export function declaredNameRule(kind: NamedKind, name: string, scope: StackScop
     ];
   }
   const what = name.startsWith(`${scope.stack}_`)
-    ? `has a name that ${scope.wasOthers(kind, name) ? "was used" : "is reserved"} outside the stack`
+    ? `has a name that ${owner === "former" || owner === "left_data" ? "was used" : "is reserved"} outside the stack`
     : `has a name that does not start with ${scope.stack}_`;
   return [{ what, grant: grantOf(kind, name), remedy }];
 }
@@ -421,7 +424,7 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
 export const networkRule = fields<NetworkSpec & Partial<Network>>({
   // A network that is created as external belongs to no stack, whatever its name, and other stacks may join it later.
   name: (name, scope, { external }) => {
-    if (!external || scope.ownsExisting("network", name)) return declaredNameRule("network", name, scope);
+    if (!external || scope.ownerOf("network", name) === "stack") return declaredNameRule("network", name, scope);
     const remedy = scope.owns("network", name) ? { remedy: "remove 'external: true' from the network" } : {};
     return [{ what: "is not the stack's own", grant: grantOf("network", name), ...remedy }];
   },

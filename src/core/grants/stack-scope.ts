@@ -15,11 +15,9 @@ import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { PASSWORD_SECRET } from "../model/volume-backup.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { isOthers, type OwnedKind, type Owner, ownerTable } from "./owners.ts";
 import { type Reserved, reservedForOthers } from "./reserved-after-restore.ts";
 import { withoutOneOffSuffix } from "../model/one-off-name.ts";
-
-export type NamedKind = "service" | "volume" | "network" | "secret";
-type OwnedKind = NamedKind | "config";
 
 type DeployedRoutes = { readonly own: readonly IngressSpec[]; readonly others: readonly { readonly host: string }[] };
 
@@ -27,11 +25,10 @@ export class StackScope {
   readonly stack: string;
   readonly grants: readonly string[];
   readonly #state: State;
-  readonly #owners = new Map<OwnedKind, ReadonlyMap<string, string | undefined>>();
+  readonly #owners = new Map<OwnedKind, (name: string) => Owner>();
   /** The other stacks and patterns that start with this stack's prefix, such as `shop_a` for the stack `shop`. */
   readonly #longerStacks: readonly string[];
   readonly #reserved: Reserved;
-  #formerNames: ReadonlySet<string> | undefined;
   #hostPorts: readonly PortSpec[] | undefined;
   #routes: DeployedRoutes | undefined;
   #ports: { readonly own: ReadonlySet<string>; readonly others: ReadonlySet<string> } | undefined;
@@ -45,50 +42,28 @@ export class StackScope {
     this.#longerStacks = knownStacks(state).filter((other) => other.startsWith(`${stack}_`));
   }
 
+  ownerOf(kind: OwnedKind, name: string): Owner {
+    const table = this.#owners.get(kind) ?? ownerTable(this.#state, this.stack, kind);
+    this.#owners.set(kind, table);
+    return table(name);
+  }
+
+  /** Whether the stack may use or create an object of this name without a grant. */
   owns(kind: OwnedKind, name: string): boolean {
     if (kind === "secret" && name === PASSWORD_SECRET) return false;
     const hasPrefix = name.startsWith(`${this.stack}_`);
     // The stack may have created the object under a grant. It needs that grant for as long as it uses the name.
     if (!hasPrefix && kind !== "service" && kind !== "config") return false;
-    const owners = this.#ownersOf(kind);
-    if (owners.has(name)) return owners.get(name) === this.stack;
+    const owner = this.ownerOf(kind, name);
+    if (owner === "stack" || isOthers(owner)) return owner === "stack";
     // The temporary service of `davit run` is named after the service that it copies.
-    if (kind === "service" && owners.get(withoutOneOffSuffix(name)) === this.stack) return true;
-    if (kind !== "config" && this.#reserved.names[kind].includes(name)) return false;
-    if (this.wasOthers(kind, name)) return false;
-    return hasPrefix && !this.#longerStacks.some((pattern) => fitsStack(name, pattern));
-  }
-
-  /** Whether a removed object of this name was shared or another stack's: see former-names.ts. */
-  wasOthers(kind: OwnedKind, name: string): boolean {
-    this.#formerNames ??= new Set(
-      [...this.#state.cluster.values()]
-        .flatMap(({ formerNames = [] }) => formerNames)
-        .flatMap((former) => (former.stack === this.stack ? [] : `${former.kind} ${former.name}`)),
-    );
-    // A volume can also have the name of another volume's replica.
-    return [name, name.replace(/\.\d+$/, "")].some((one) => this.#formerNames?.has(`${kind} ${one}`));
-  }
-
-  /** Whether an object has this name, and is shared, external or another stack's. */
-  isOthers(kind: NamedKind, name: string): boolean {
-    return this.#ownersOf(kind).has(name) && !this.ownsExisting(kind, name);
-  }
-
-  /** Whether the stack has created an object of this name, even one whose name needs a grant. */
-  ownsExisting(kind: OwnedKind, name: string): boolean {
-    return this.#ownersOf(kind).get(name) === this.stack;
+    if (kind === "service" && this.ownerOf(kind, withoutOneOffSuffix(name)) === "stack") return true;
+    return owner === "free" && hasPrefix && !this.#longerStacks.some((pattern) => fitsStack(name, pattern));
   }
 
   /** Whether the dashboard is served at this host name. No service can have that name. */
   isDashboardHost(host: string): boolean {
     return dashboardOf(this.#state)?.host === host;
-  }
-
-  /** Whether an external object or another stack's has this name. The stack then cannot declare it, even with a grant. */
-  isTaken(kind: NamedKind, name: string): boolean {
-    if (this.#reserved.names[kind].includes(name) && !this.#ownersOf(kind).has(name)) return true;
-    return [...this.#state[kind].values()].some((record) => record.name === name) && !this.ownsExisting(kind, name);
   }
 
   /** Whether a restore has found or created this volume, and no stack has been deployed with it since. */
@@ -190,12 +165,6 @@ export class StackScope {
       .map(({ published }) => published)
       .filter((port) => !own.some((one) => isInRange(one.published, port)));
   }
-
-  #ownersOf(kind: OwnedKind): ReadonlyMap<string, string | undefined> {
-    const owners = this.#owners.get(kind) ?? new Map(ownerEntries(this.#state, kind));
-    this.#owners.set(kind, owners);
-    return owners;
-  }
 }
 
 /** Returns the name and tag of an image of Docker Hub, without any spelling of the host. */
@@ -257,26 +226,4 @@ function knownStacks(state: State): readonly string[] {
   const tokens = [...state.userToken.values()].filter(({ revokedAtMs }) => revokedAtMs === undefined);
   const items = [...records, ...tokens, ...namedConfigsOf(state), ...itemsMissingAfterRestore(state)];
   return [...new Set(items.flatMap(({ stack }) => stack ?? []))];
-}
-
-/**
- * An external volume or network has no owner. Its `stack` field only names the first stack that referred to it. But a
- * network that was kept for other stacks still belongs to the stack that created it.
- */
-function ownerEntries(state: State, kind: OwnedKind): readonly (readonly [string, string | undefined])[] {
-  const entryOf = (record: { readonly name: string; readonly stack?: string; readonly external?: boolean }) =>
-    [record.name, record.external === true ? undefined : record.stack] as const;
-  if (kind === "config") return namedConfigsOf(state).map(entryOf);
-  if (kind === "network")
-    return [...state.network.values()].map((one) => (one.isKeptForOthers ? [one.name, one.stack] : entryOf(one)));
-  const records = [...state[kind].values()].map(entryOf);
-  if (kind !== "volume") return records;
-  // A new volume would get the data that an earlier volume of that name has left on a node.
-  const [cluster] = state.cluster.values();
-  const leftData = [
-    ...(cluster?.removedVolumesWithData ?? []),
-    ...[...state.volumeDeletion.values()].map(({ id, ...deletion }) => ({ ...deletion, name: id })),
-  ].map(entryOf);
-  const leftByReplicas = leftData.map(([name, stack]) => [name.replace(/\.\d+$/, ""), stack] as const);
-  return [...leftByReplicas, ...leftData, ...records];
 }

@@ -28,3 +28,10 @@ export class DraftState {
     }
   }
 }
+
+/** Returns the state with these changes. Like a draft, it is valid only until `base` changes. */
+export function stateAfter(base: State, changes: readonly Change[]): State {
+  const draft = new DraftState(base);
+  draft.apply(changes);
+  return draft.state;
+}

@@ -4,9 +4,9 @@ import { expect, test } from "vitest";
 import { applyScalingChanges } from "../../../src/core/commands/autoscaling.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { scaleDownIdle, servicesToWake, wakeServices } from "../../../src/core/commands/idle-scaling.ts";
-import { withinLimits } from "../../../src/core/commands/limits.ts";
 import { scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { guarded } from "../../../src/core/confinement/guard.ts";
 import { currentVersion } from "../../../src/core/facts/current-version.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Service } from "../../../src/core/model/records.ts";
@@ -37,7 +37,7 @@ class Shop {
 
   /** Returns the messages of the command's events. */
   run(command: Command<unknown>): readonly string[] {
-    const { changes, events } = withinLimits(command)(this.state, commandContext(0));
+    const { changes, events } = guarded(command)(this.state, commandContext(0));
     applyChanges(this.state, changes);
     return events.map(({ message }) => message);
   }

@@ -157,7 +157,7 @@ describe("owners", () => {
     const container = { ...template().container, secretEnv: [{ variable: "KEY", secret: "shop_key" }] };
     for (const stack of ["shop", "blog"])
       deploy(now, stackOf(stack, [serviceOf(stack, "web", { template: { container } })]));
-    expect(new StackScope(restore(now, backup).world.state, "shop").isTaken("secret", "shop_key")).toBe(true);
+    expect(new StackScope(restore(now, backup).world.state, "shop").ownerOf("secret", "shop_key")).toBe("lost");
   });
 });
 

@@ -428,7 +428,7 @@ describe("confined tokens after a restore", () => {
     }
     const scope = new StackScope(restore(now, backup).world.state, "shop");
     expect(["shop_front", "shop_back"].map((name) => scope.owns("network", name))).toEqual([true, false]);
-    expect([scope.isTaken("network", "shop_back"), scope.isTaken("service", "blog_web")]).toEqual([true, true]);
+    expect([scope.ownerOf("network", "shop_back"), scope.ownerOf("service", "blog_web")]).toEqual(["other", "lost"]);
   });
 
   test("the names of a stack that the backup lacks are not free for a stack with a shorter name", () => {
