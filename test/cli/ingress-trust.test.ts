@@ -25,6 +25,16 @@ test("only an admin replaces or empties the trusted list, and the nodes' routes 
   expect([await trust(["--none"]), inRoutes()]).toEqual([expect.stringContaining("no load balancer"), undefined]);
 });
 
+test("a trusted network leaves out a node, unless the node's own address is listed", async () => {
+  const { backend, trust, inRoutes } = await setUp();
+  const id = backend.model.node("inside");
+  const host = backend.world().state.node.get(id)?.address.host ?? "";
+  await trust(["10.0.0.0/24"]);
+  expect(inRoutes()?.except).toContain(host);
+  await trust(["10.0.0.0/24", host]);
+  expect(inRoutes()?.except ?? []).not.toContain(host);
+});
+
 test.each([
   [["0.0.0.0/0"], "every client could choose its address"],
   [["::/0"], "every client could choose its address"],

@@ -7,7 +7,12 @@ import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts
 export type { IngressOptions, IngressSpec, IngressTls } from "../../contract/ingress-spec.ts";
 
 /** The load balancers that may name their clients: with the PROXY protocol, or else in HTTP headers. */
-export type TrustedProxies = { readonly addresses: readonly string[]; readonly proxyProtocol: boolean };
+export type TrustedProxies = {
+  readonly addresses: readonly string[];
+  readonly proxyProtocol: boolean;
+  /** Only in the routes: the nodes within the trusted networks. Containers connect from these addresses. */
+  readonly except?: readonly string[];
+};
 
 export const DEFAULT_RESPONSE_TIMEOUT_MS = 60_000;
 export const DEFAULT_TUNNEL_TIMEOUT_MS = 3_600_000;

@@ -3,7 +3,8 @@
 
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
-import { type Cidr, parseCidr, renderCidr, withBrackets } from "../model/ip-address.ts";
+import type { TrustedProxies } from "../model/ingress.ts";
+import { type Cidr, overlaps, parseCidr, renderCidr, withBrackets } from "../model/ip-address.ts";
 import type { MeshEndpoint } from "../model/mesh-endpoint.ts";
 import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
@@ -30,10 +31,20 @@ export function buildMeshSection(state: State): MeshRoutes | undefined {
     encryption: cluster.encryption ?? "wireguard",
     port: cluster.meshPort ?? DEFAULT_MESH_PORT,
     ...(cluster.ipv6 === true ? { ipv6: true } : {}),
-    ...(cluster.trustedProxies === undefined ? {} : { trustedProxies: cluster.trustedProxies }),
+    ...(cluster.trustedProxies === undefined ? {} : { trustedProxies: exceptNodes(cluster.trustedProxies, nodes) }),
     ...(relay === undefined ? {} : { relay: relay.id }),
     nodes: nodes.map((node) => meshNode(state, cluster, pool, node)),
   };
+}
+
+/** A node is trusted only if the list names its very address, as for a balancer on that host. */
+function exceptNodes(trusted: TrustedProxies, nodes: readonly Node[]): TrustedProxies {
+  const hosts = new Set(nodes.flatMap(({ address, meshEndpoint = address }) => [address.host, meshEndpoint.host]));
+  const except = [...hosts].filter((host) => {
+    const matches = trusted.addresses.filter((entry) => overlaps(entry, host));
+    return matches.length > 0 && !matches.some((entry) => /^[^/]+$|^[^:]+\/32$|\/128$/.test(entry));
+  });
+  return except.length === 0 ? trusted : { ...trusted, except };
 }
 
 /** Returns one node's entry in the mesh section, or undefined if there is no cluster yet. */

@@ -123,6 +123,12 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
     await waitUntil("the POST is logged", 10_000, () => proxy.log.includes('192.0.2.2 web "a.test" "POST'));
   });
 
+  test("a node in a trusted network cannot name the client", async () => {
+    await start([{}], { ...HEADERS, addresses: ["127.0.0.0/24"], except: [STRANGER] });
+    expect(await curl(from("192.0.2.1"))).toContain("x-real-ip: 192.0.2.1\r");
+    expect(await curl(from("192.0.2.1", "--interface", STRANGER))).toContain(`x-real-ip: ${STRANGER}\r`);
+  });
+
   test("only a trusted address can name the client and prevent the redirect, and nobody can set X-Real-IP", async () => {
     await start([{ tls: "internal" }], HEADERS);
     const claims = from("192.0.2.1", "-H", "X-Forwarded-Proto: https", "-H", "X-Real-IP: 192.0.2.6");

@@ -10,7 +10,8 @@ export function renderTrust(trusted: TrustedProxies | undefined): readonly strin
   if (trusted === undefined) return [];
   return [
     ...renderAddressAcl("is_trusted src", trusted.addresses),
-    ...(trusted.proxyProtocol ? ["tcp-request connection expect-proxy layer4 if is_trusted"] : []),
+    ...(trusted.except === undefined ? ["acl is_node always_false"] : renderAddressAcl("is_node src", trusted.except)),
+    ...(trusted.proxyProtocol ? ["tcp-request connection expect-proxy layer4 if is_trusted !is_node"] : []),
   ];
 }
 
@@ -36,8 +37,8 @@ const lastEntryOf = (header: string): string => `req.fhdr(${header},-1),word(-1,
 /** `ipmask` fails for anything but an address. The balancer then counts as the client. */
 const READ_FORWARDED: readonly string[] = [
   "http-request set-var(txn.client) src",
-  `http-request set-var(txn.client) "${lastEntryOf("x-forwarded-for")},regsub(^::ffff:,,i),ipmask(32,128)" if is_trusted`,
-  `http-request set-var(txn.proto) "${lastEntryOf("x-forwarded-proto")},lower" if is_trusted`,
+  `http-request set-var(txn.client) "${lastEntryOf("x-forwarded-for")},regsub(^::ffff:,,i),ipmask(32,128)" if is_trusted !is_node`,
+  `http-request set-var(txn.proto) "${lastEntryOf("x-forwarded-proto")},lower" if is_trusted !is_node`,
 ];
 
 const PASS_ON_HTTPS: readonly string[] = [
