@@ -15,7 +15,12 @@ import {
   ROUTE_HAS_FLAG,
 } from "./render-backend.ts";
 import { renderClientHeaders, renderTrust } from "./render-client.ts";
-import { INTERNAL_HOP_TIMEOUT, renderBackendChoice, renderSecondPass } from "./render-second-pass.ts";
+import {
+  CLOSE_AFTER_RESPONSE,
+  INTERNAL_HOP_TIMEOUT,
+  renderBackendChoice,
+  renderSecondPass,
+} from "./render-second-pass.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
 
 export type IngressPaths = {
@@ -100,9 +105,6 @@ defaults
   log global
   option dontlognull
   option http-keep-alive
-.if version_atleast(2.6)
-  option idle-close-on-response
-.endif
   option redispatch 1
   retries ${RETRIES}
   retry-on conn-failure empty-response
@@ -115,6 +117,7 @@ defaults
   timeout queue 5s
 
 frontend davit
+${CLOSE_AFTER_RESPONSE}
 ${renderBinds(80, hasIpv6)}
 ${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${indented(renderTrust(trusted))}${renderHealthCheck(runtimeDirectory)}

@@ -18,6 +18,10 @@ export const INTERNAL_HOP_TIMEOUT = "24d";
  * for being idle just as a write is sent.
  */
 export const BUSY_WRITES_PER_SECOND = 100;
+/** For HTTP frontends: an old worker closes a kept connection after a response, when no request can be on its way. */
+export const CLOSE_AFTER_RESPONSE = `.if version_atleast(2.6)
+  option idle-close-on-response
+.endif`;
 /** HAProxy retries only a request that fits into its buffer of 16 KiB. */
 const IS_SMALL =
   "{ req.hdr_val(content-length) le 4096 } { req.hdrs -m len le 6144 } { url -m len le 1024 } !{ req.hdr(expect) -m found }";
@@ -71,6 +75,7 @@ backend ${BUSY_BACKEND}
   server failed ${socket(FAILED_SOCKET)} pool-max-conn 0
 
 frontend ${WRITES_BACKEND}-in
+${CLOSE_AFTER_RESPONSE}
   ${bind("writes")} accept-proxy
   ${bind("compress")} accept-proxy
   ${bind("kept")}
