@@ -1,5 +1,5 @@
-// Carries a deployed function's settings over to an update without flags, and tells what an update with flags takes
-// away. The settings come from the deployed specification, so changes by `davit service` last too. Pure.
+// Carries a deployed function's settings over to an update without flags. The settings come from the deployed
+// specification, so changes by `davit service` last too. Pure.
 
 import { relative, resolve } from "node:path";
 import { z } from "@hono/zod-openapi";
@@ -7,7 +7,6 @@ import type { VolumeView } from "../../contract/volumes.ts";
 import { deepEqual } from "../../core/model/canonical.ts";
 import { FILE_VARIABLES, FILES_FOLDER, functionHas, PREVIOUS_FILES_FOLDER } from "../../core/model/function-files.ts";
 import { RUNTIME_VARIABLES } from "../../core/model/function.ts";
-import { deployedMode } from "../../core/model/scale.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { folderContains } from "./files-rules.ts";
 import type { FunctionFlags } from "./flags.ts";
@@ -33,7 +32,7 @@ const notesSchema = z.object({
 });
 type Notes = z.infer<typeof notesSchema>;
 
-const RUNTIME_PREFIX = "DAVIT_FUNCTION_";
+export const RUNTIME_PREFIX = "DAVIT_FUNCTION_";
 
 /** Returns undefined for a function of davit 0.3.0 or earlier. */
 export function readNotes({ labels }: ServiceSpec): Notes | undefined {
@@ -123,22 +122,4 @@ export function withNewCode(deployed: ServiceSpec, loaded: ServiceSpec): Service
       container: { ...template.container, env, ...(secretEnv && { secretEnv }), mounts: [...mounts, ...addedMounts] },
     },
   };
-}
-
-/** Names each secret, variable and replica that goes away. */
-export function findLosses(deployed: ServiceSpec, next: ServiceSpec): readonly string[] {
-  const [before, after] = [deployed.template.container, next.template.container];
-  const kept = new Set([...Object.keys(after.env), ...(after.secretEnv ?? []).map(({ variable }) => variable)]);
-  const [had = 0, has = 0] = [deployed.mode, deployedMode(next, deployed.mode)].map((mode) =>
-    mode.kind === "replicated" ? mode.replicas : 0,
-  );
-  return [
-    ...(before.secretEnv ?? [])
-      .filter(({ variable }) => !kept.has(variable))
-      .map(({ variable, secret }) => `the secret ${secret} in ${variable}`),
-    ...Object.keys(before.env)
-      .filter((name) => !kept.has(name) && !name.startsWith(RUNTIME_PREFIX))
-      .map((name) => `the variable ${name}`),
-    ...(has < had ? [`${had - has} of ${had} replicas`] : []),
-  ];
 }

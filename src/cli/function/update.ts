@@ -23,8 +23,9 @@ import { loadForDeployment } from "./files-deploy.ts";
 import { folderContains, isPrivateName } from "./files-rules.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
 import type { FunctionSource } from "./load.ts";
+import { findLosses } from "./losses.ts";
 import { isFolder, readProject } from "./project.ts";
-import { type DeployedFunction, findLosses, flagsOf, readNotes, withNewCode, withNotes } from "./settings.ts";
+import { type DeployedFunction, flagsOf, readNotes, withNewCode, withNotes } from "./settings.ts";
 
 /** `root` is the project's folder. */
 type UpdateSource = FunctionSource & { readonly root: string; readonly project: StackProject };
@@ -62,7 +63,7 @@ export async function loadUpdate(context: CliContext, source: UpdateSource): Pro
   return {
     loaded: { ...loaded, stack: { ...loaded.stack, services } },
     keepsSettings: kept !== undefined,
-    losses: kept === undefined && deployed && services[0] ? findLosses(deployed.service, services[0]) : [],
+    losses: kept === undefined && deployed ? findLosses(deployed, loaded.stack) : [],
   };
 }
 
