@@ -5,6 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { quoteWord } from "../../core/model/shell-word.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
@@ -101,17 +102,27 @@ async function checkSafeToDeploy(
     );
   if (flags === undefined || (flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
   const hasSchedule = spec.services.some(({ job }) => job !== undefined);
+  const present = await findAddressFlags(
+    client,
+    services.find((service) => service.name === serviceName),
+  );
   // The schedule may come from a Wrangler file (the configuration of a Cloudflare Worker). It is enough only if the
   // deployed function has no address, because otherwise the user has probably forgotten --host or --publish.
-  if (hasSchedule && !(await hasAddress(client, services))) return;
+  if (hasSchedule && present.length === 0) return;
+  const missing = present.map(quoteWord).join(" ") || `--host ${name}.example.org, --publish, --network or --schedule`;
   throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
-    hint: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again, or none`,
+    hint: `add ${missing}. An update needs all its flags again, or none`,
   });
 }
 
-async function hasAddress(client: DavitClient, services: readonly ServiceView[]): Promise<boolean> {
-  const routes = await client("GET /v1/ingress");
-  return services.some(({ name, ports }) => ports.length > 0 || routes.some(({ service }) => service === name));
+/** Returns the flags for the addresses that a deployed function has. */
+async function findAddressFlags(client: DavitClient, service: ServiceView | undefined): Promise<readonly string[]> {
+  if (service === undefined) return [];
+  const { ingress = [] } = (await client("GET /v1/services/{ref}", { ref: service.id })).spec;
+  return [
+    ...ingress.flatMap(({ host, path }) => ["--host", path === "/" ? host : `${host}${path}`]),
+    ...service.ports.slice(0, 1).flatMap(({ published }) => ["--publish", String(published.from)]),
+  ];
 }
 
 async function printAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {

@@ -30,7 +30,11 @@ export function siteWarnings(
       if (entry?.kind !== "file")
         return [name, `public/${name}`, `static/${name}`]
           .flatMap(find)
-          .map((path) => `${path} is not read: it works only in the folder of a static site or of --assets`);
+          .map((path) =>
+            /^\.\.\/(public|static)\//.test(path)
+              ? `${path.slice("../".length)} is not in the build, so it has no effect: build the project again`
+              : `${path} is not read: it works only in the folder of a static site or of --assets`,
+          );
       const { skipped } = parse(new TextDecoder().decode(entry.read()));
       return skipped.map(({ line, reason }) => `line ${line} of ${name} has no effect: ${reason}`);
     }),
