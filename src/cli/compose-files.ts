@@ -14,6 +14,7 @@ import type { Variables } from "../compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "../compose/tree/node.ts";
 import type { LocalProject } from "../core/facts/stack-projects.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { START_AUTO } from "../core/model/function-files.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import type { PackedFolder } from "../core/model/stored-folder.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
@@ -21,6 +22,7 @@ import { readContexts } from "./clusters/saved-contexts.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
 import { type CliContext, printInfo } from "./context.ts";
 import type { BundleResult } from "./function/bundle.ts";
+import { type DeployedForms, findDeployedForms, loadInDeployedForms } from "./function/compose-form.ts";
 import { identifyProject } from "./project/identity.ts";
 import { FIRST_PROTOCOL_WITH_LOCAL_PATHS } from "../core/protocol/agent-features.ts";
 
@@ -99,7 +101,7 @@ type FindVolumes = (stack: string) => Promise<DeployedPaths>;
 
 /**
  * Loads the Compose files and prints warnings to standard error. Throws `invalid_input` with all problems. Without
- * `findVolumes`, assumes that no directory has a volume yet.
+ * `findVolumes`, assumes that no directory has a volume yet, and does not ask the coordinator.
  */
 export async function readCompose(
   context: CliContext,
@@ -155,14 +157,19 @@ export async function loadCompose(
     );
   const { input, warnings } = source;
   const bundles = new Map<string, BundleResult>();
-  let loadResult = await loadWithBundles(context, input, bundles);
+  const { name, isNamedAfterFolder, contextName } = (await import("../compose/load.ts")).loadStackName(input);
+  const findForms = async (): Promise<DeployedForms | undefined> => {
+    if (findVolumes === undefined || !isStackName(name)) return undefined;
+    context.cluster.requireContext(contextName);
+    return await findDeployedForms(await context.client(), name);
+  };
+  let loadResult = await loadWithBundles(context, input, bundles, findForms);
   context.cluster.requireContext(loadResult.contextName);
-  const { name, isNamedAfterFolder } = (await import("../compose/load.ts")).loadStackName(input);
   // What becomes of a writable local path, and whether its size matters, depends on what the cluster already has.
   const { problems, hasWritablePaths = false } = loadResult;
   const mayLoad = problems.length === 0 || problems.some(({ path }) => path.includes(".volumes["));
   if (findVolumes !== undefined && hasWritablePaths && mayLoad)
-    loadResult = await loadWithBundles(context, { ...input, deployed: await findVolumes(name) }, bundles);
+    loadResult = await loadWithBundles(context, { ...input, deployed: await findVolumes(name) }, bundles, findForms);
   return {
     ...loadResult,
     directory: input.directory,
@@ -291,25 +298,37 @@ async function readInput(
 /**
  * Loads the stack and bundles the source files of its serverless functions. The loader is synchronous and cannot await
  * the bundler, so a first pass only collects the source files, and a second pass uses the bundles. The bundles are
- * added to `bundles`.
+ * added to `bundles`. `findForms` is called only for projects without `start`; without it, they are bundled.
  */
 export async function loadWithBundles(
   { cwd }: CliContext,
   input: LoadInput,
   bundles: Map<string, BundleResult>,
+  findForms?: () => Promise<DeployedForms | undefined>,
 ): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
-  const missing = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
-  const findBundle = (path: string, start: string | undefined, hasData: boolean): BundleResult | undefined => {
-    const key = JSON.stringify([path, start, hasData]);
-    return bundles.get(key) ?? void missing.set(key, [path, start, hasData]);
-  };
-  const loadResult = loadStack({ ...input, findBundle });
-  if (missing.size === 0) return loadResult;
+  const functions = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
+  const loadResult = loadStack({
+    ...input,
+    findBundle: (path, start, hasData, key) => void functions.set(key, [path, start, hasData]),
+  });
+  if (functions.size === 0) return loadResult;
   const { prepareFunction } = await import("./function/built/prepare.ts");
-  for (const [key, [path, start, hasData]] of missing)
-    bundles.set(key, await prepareFunction(path, cwd, start, hasData));
-  return loadStack({ ...input, findBundle });
+  const load = async (wholeKeys: readonly string[]): Promise<LoadResult> => {
+    const byService = new Map<string, BundleResult | undefined>();
+    for (const [key, [path, ownStart, hasData]] of functions) {
+      const start = wholeKeys.includes(key) ? START_AUTO : ownStart;
+      const id = JSON.stringify([path, start, hasData]);
+      if (!bundles.has(id)) bundles.set(id, await prepareFunction(path, cwd, start, hasData));
+      byService.set(key, bundles.get(id));
+    }
+    return loadStack({ ...input, findBundle: (_path, _start, _hasData, key) => byService.get(key) });
+  };
+  const undecidedKeys = [...functions]
+    .filter(([, [path, start]]) => start === undefined && existsSync(join(path, "package.json")))
+    .map(([key]) => key);
+  if (findForms === undefined || undecidedKeys.length === 0) return await load([]);
+  return await loadInDeployedForms(undecidedKeys, await findForms(), load);
 }
 
 export function formatProblemCount(problems: readonly unknown[]): string {

@@ -138,7 +138,7 @@ test.each(["function deploy . --env-file env.production --publish 8081", "deploy
       "server.js": HELLO,
       "env.production": "A=1",
       "compose.yaml":
-        '{name: fn-shop, services: {shop: {ports: ["8081:8080"], env_file: env.production, x-davit: {function: .}}}}',
+        '{name: fn-shop, services: {shop: {ports: ["8081:8080"], env_file: env.production, x-davit: {function: {file: ., start: bundle}}}}}',
     });
     await run(`${first} --detach`);
     expect(await deploy(". --start auto")).toMatch(/^0: /);
@@ -167,4 +167,77 @@ test("a version that fits older agents does not mount previous files that do not
   write("index.html", "two");
   expect(await deploy(".")).toContain("files changed");
   expect(await contentsAt(PREVIOUS_FILES_FOLDER)).toBeUndefined();
+});
+
+test.each([
+  ["--data --backup /srv/backups", " --data", "its backups"],
+  ["--schedule @daily --host b.test/x --publish 8081", "", "its schedule, the route b.test/x, the port 8081"],
+  ["--memory 512m --idle 1m --cpus 1 --max-body 1k", "", "256 MiB of its memory limit, --idle, --cpus, --max-body"],
+])("an update that forgets `%s` names the loss", async (flags, kept, losses) => {
+  const { deploy } = await cluster({ "a.ts": HELLO });
+  await deploy(`a.ts --host a.test ${flags}`);
+  expect(await deploy(`a.ts --host a.test ${flags}`)).not.toContain("loses");
+  expect(await deploy(`a.ts --host a.test${kept}`)).toContain(`a loses ${losses}\n`);
+  expect(await deploy(`a.ts --host a.test${kept}`)).not.toContain("loses");
+});
+
+test("an update with flags names the options that a Compose file gave to a route", async () => {
+  const route = "{host: a.test, deny: [192.0.2.1], rate_limit: {requests: 5, per: 1s}, tls: internal}";
+  const compose = `{name: fn-a, services: {a: {x-davit: {function: a.ts, ingress: [${route}]}}}}`;
+  const { run, deploy } = await cluster({ "a.ts": HELLO, "compose.yaml": compose });
+  expect(await run("deploy --detach")).toMatch(/^0: /);
+  expect(await deploy("a.ts --host a.test", { answers: ["n"] })).toMatch(
+    /^1: .*loses deny and rate_limit and tls of the route a.test/s,
+  );
+  expect(await deploy("a.ts --host b.test")).toContain("loses the route a.test/ with deny and");
+});
+
+test("the hint for an update without an address has the function's present addresses", async () => {
+  const { deploy } = await cluster({ "a.ts": HELLO });
+  const flags = "--host a.test --host b.test/x --publish 8081";
+  await deploy(`a.ts ${flags}`);
+  expect(await deploy("a.ts --data")).toContain(`add ${flags}. `);
+});
+
+test("a site whose build lacks public/_headers is told to build again", async () => {
+  const { deploy } = await cluster({ "package.json": "{}", "dist/index.html": "x", "public/_headers": "" });
+  expect(await deploy(". --publish 8081")).toContain(" public/_headers is not in the build");
+});
+
+const PROJECT = { "package.json": "{}", "server.js": HELLO };
+
+test.each(["auto", "bundle"])("a function with --start %s moves to a Compose file as it is", async (start) => {
+  const service = '{ports: ["8081:8080"], x-davit: {function: {file: ., data: data}}}';
+  const compose = `{name: fn-shop, services: {shop: ${service}}, volumes: {data: {}}}`;
+  const { run, deploy, spec } = await cluster({ ...PROJECT, "compose.yaml": compose });
+  await deploy(`. --publish 8081 --data --start ${start}`);
+  const { template } = await spec();
+  expect(await run("deploy --detach")).toMatch(/^0: /);
+  const moved = (await spec()).template;
+  expect(moved.container.env).toEqual(template.container.env);
+  expect(moved.container.mounts).toContainEqual(expect.objectContaining({ volume: "fn-shop_data" }));
+});
+
+test("a Compose file sends a new project as it is, and leaves a deployed bundle of it unchanged", async () => {
+  const compose = "name: fn-shop\nservices:\n  old: {x-davit: {function: {file: ., start: bundle}}}\n";
+  const { run, write, spec } = await cluster({ ...PROJECT, "compose.yaml": compose });
+  await run("deploy --detach");
+  write("compose.yaml", `${compose.replace(", start: bundle", "")}  shop: {x-davit: {function: .}}`);
+  await run("deploy shop --detach");
+  expect((await spec()).template.container.env[FILE_VARIABLES.start]).toBe("auto");
+  expect(await run("deploy --detach")).toContain("nothing to change");
+});
+
+test("a Compose file bundles a new project that cannot be sent whole", async () => {
+  const compose = "{name: fn-shop, services: {shop: {x-davit: {function: {file: ., files: false}}}}}";
+  const { run, spec } = await cluster({ ...PROJECT, "compose.yaml": compose });
+  expect(await run("deploy --detach")).toMatch(/^0: /);
+  expect((await spec()).template.container.env).not.toHaveProperty(FILE_VARIABLES.start);
+});
+
+test("a Compose file with a project is checked without a coordinator", async () => {
+  const cwd = writeProject({ ...PROJECT, "compose.yaml": "services: {shop: {x-davit: {function: .}}}" });
+  const cli = new Harness({ cwd });
+  expect(await cli.run("stack", "config")).toBe(0);
+  expect(cli.screen).not.toContain("bundled");
 });

@@ -52,17 +52,23 @@ export type Bundle = {
 };
 
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
-export type FindBundle = (path: string, start: string | undefined, hasData: boolean) => Bundle | undefined;
+export type FindBundle = (
+  path: string,
+  start: string | undefined,
+  hasData: boolean,
+  serviceKey: string,
+) => Bundle | undefined;
 
 type Context = ServiceContext & {
   readonly findBundle: FindBundle | undefined;
   readonly merged: MapNode;
   readonly secretFiles: readonly string[];
+  readonly serviceKey: string;
 };
 
 /** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `activeServices` have the same order. */
 export function withFunctions(
-  context: Context,
+  stackContext: Omit<Context, "serviceKey">,
   specs: readonly ServiceSpec[],
   activeServices: readonly (readonly [string, MapNode])[],
 ): readonly ServiceSpec[] {
@@ -72,6 +78,7 @@ export function withFunctions(
     const extension = nodeAt(map, "x-davit");
     const node = nodeAt(extension, "function");
     if (node === undefined || extension?.kind !== "map") return [spec];
+    const context = { ...stackContext, serviceKey: key };
     const path = `services.${key}`;
     const functionPath = `${path}.x-davit.function`;
     const worker = findBundleOf(context, node)?.worker;
@@ -163,11 +170,19 @@ function writeVariables(
   return isEarlierForm ? {} : { [RUNTIME_VARIABLES.isReadOnly]: "1" };
 }
 
-function findBundleOf({ findBundle, directory, environment }: Context, node: ComposeNode): Bundle | undefined {
+function findBundleOf(
+  { findBundle, directory, environment, serviceKey }: Context,
+  node: ComposeNode,
+): Bundle | undefined {
   const file = node.kind === "map" ? nodeAt(node, "file") : node;
   if (file?.kind !== "scalar" || file.text === "") return undefined;
   const hasData = nodeAt(node, "data") !== undefined;
-  return findBundle?.(absolutePath(file.text, directory, environment["HOME"]), textAt(node, "start"), hasData);
+  return findBundle?.(
+    absolutePath(file.text, directory, environment["HOME"]),
+    textAt(node, "start"),
+    hasData,
+    serviceKey,
+  );
 }
 
 /** Raises the timeout of each route to the function's, unless the route has its own. */

@@ -32,7 +32,7 @@ import { type OwnCode, readOwnCode } from "./own-code.ts";
 import { findStart, type Server } from "./start.ts";
 
 const STAYS_BUNDLED =
-  "it stays in the form of davit 0.3.0, which may lack files. To send the built project as it is, add --start auto, or in a Compose file start: auto. The value bundle ends this warning";
+  "it is bundled, so it may lack files. To send the built project as it is, add --start auto, or in a Compose file start: auto. The value bundle ends this warning";
 const DATA_IMPORT = "the volume takes the place of data/, so move code and JSON out of it: the program imports";
 const NO_CODE: OwnCode = { modules: [], files: [], packages: [], uncompiled: [], hasDefaultExport: false };
 /** Where other platforms look for the functions of a site. */
