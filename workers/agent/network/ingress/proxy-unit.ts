@@ -51,6 +51,8 @@ UMask=0077
 LimitNOFILE=65536
 LogRateLimitIntervalSec=0
 OOMScoreAdjust=-800
+# With the default of 100, a busy agent or coordinator would leave the proxy a hundredth of the CPU time.
+CPUWeight=1000
 TimeoutStopSec=15
 
 [Install]
