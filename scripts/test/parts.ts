@@ -59,7 +59,6 @@ export const PARTS: readonly Part[] = [
   unit(
     "slow-unit",
     "test/{api,cli,coordinator,dashboard,docker-api,released,remedies,ssh,store}/**",
-    "test/agent/image-collector.*",
     "test/core/plan/random-worlds.*",
     "test/sim/*",
     "test/sim/pair/*",
