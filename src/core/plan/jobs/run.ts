@@ -1,6 +1,7 @@
 // Plans the tasks of one job run, and decides when the run has succeeded or failed. A task that has exhausted its
 // attempts fails the run. A task on a lost node is replaced. Pure.
 
+import { isRejected } from "../../facts/rollouts.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { type JobRun, type JobSpec, type JobState, type NextRunTime, runKey, type RunState } from "../../model/job.ts";
 import type { ServiceVersion } from "../../model/records.ts";
@@ -75,7 +76,10 @@ export function planRun(context: JobContext, run: JobRun): void {
   for (const task of tasks)
     if (task.record.desired === "running" && task.record.nodeId === undefined)
       builder.placeWaitingTask(snapshot, task, nodesToAvoid(tasks));
-  fillOpenSlots(context, run, version, slots);
+  // The tasks of a version that was rolled back may finish, but it gets no new ones.
+  if (!isRejected(snapshot.service, version)) fillOpenSlots(context, run, version, slots);
+  else if (!slots.some(({ state }) => state.kind === "active"))
+    return finishRun(context, run, "cancelled", `version ${run.specVersion} was rolled back`);
   pruneHistory(
     builder,
     tasks.filter((task) => task.hasEnded && !hasSucceeded(task)),

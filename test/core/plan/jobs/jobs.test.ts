@@ -87,6 +87,22 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed").map((task) => task.nodeId === first?.nodeId)).toEqual([false]);
   });
 
+  test("after a rollback, the tasks of an active run finish, and the run is cancelled instead of starting more", () => {
+    const jobs = new Jobs();
+    const mode = { kind: "replicated-job", completions: 3, concurrency: 1 } as const;
+    jobs.job("parts", { overlap: "allow" }, mode);
+    for (let round = 0; round < 3; round++) jobs.endAll("parts");
+    jobs.job("parts", { overlap: "allow" }, mode, "web:v2");
+    const [task] = jobs.live("parts");
+    const service = jobs.state.service.get("parts") ?? expect.fail("no such job");
+    jobs.state.service.set("parts", { ...service, version: 1, isRollback: true, rejectedVersions: [2] });
+    jobs.planUntilIdle();
+    expect(jobs.states("parts")).toEqual(["1 succeeded", "2 running", "3 running"]);
+    jobs.end(task);
+    expect(jobs.runs("parts")[1]).toMatchObject({ state: "cancelled", message: "version 2 was rolled back" });
+    expect(jobs.tasks("parts").filter(({ specVersion }) => specVersion === 2)).toHaveLength(1);
+  });
+
   test("a job task keeps running on a draining node until the drain deadline", () => {
     const jobs = new Jobs();
     jobs.job("seed");
