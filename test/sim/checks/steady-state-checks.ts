@@ -72,16 +72,9 @@ function countCases({ service, rollout, node, task }: State, findings: Violation
   if (tasks.some(({ desired }) => desired === "shutdown")) findings.count("S21 history");
 }
 
-/**
- * A node that lost its files accepts a stale coordinator if that one connects first. It then refuses the real
- * coordinator, which exits if most nodes do so.
- */
-function isTakenOver({ machine, nodes }: Cluster): boolean {
-  const obeysAnother = ({ core }: Host): boolean => {
-    const accepted = core?.epochs.newest;
-    return accepted !== undefined && !machine.file.chain.some(({ nonce }) => nonce === accepted.nonce);
-  };
-  return machine.refused !== undefined && nodes.some((host) => host.hasLostFiles && obeysAnother(host));
+/** The real coordinator exits if most nodes refuse it. */
+function isTakenOver({ machine, misledNodes }: Cluster): boolean {
+  return machine.refused !== undefined && misledNodes.length > 0;
 }
 
 /** All faults are over, so every node condition must end. */

@@ -86,6 +86,16 @@ export class Cluster {
     return [...this.hosts.values()];
   }
 
+  /** The nodes that have lost their files, and have then accepted a stale coordinator because it connected first. */
+  get misledNodes(): readonly Host[] {
+    return this.nodes.filter(({ hasLostFiles, core }) => {
+      const accepted = core?.epochs.newest;
+      return (
+        hasLostFiles && accepted !== undefined && !this.machine.file.chain.some(({ nonce }) => nonce === accepted.nonce)
+      );
+    });
+  }
+
   get running(): RunningCoordinator | undefined {
     return this.machine.running;
   }
