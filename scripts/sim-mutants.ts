@@ -7,7 +7,14 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { MUTANTS } from "../test/sim/mutants/mutants.ts";
 import type { Mutant } from "../test/sim/mutants/mutant.ts";
-import { findVerdict, type SweepResult, type Verdict } from "../test/sim/mutants/verdict.ts";
+import {
+  batchesOf,
+  findVerdict,
+  type RunSweep,
+  type Search,
+  type SweepResult,
+  type Verdict,
+} from "../test/sim/mutants/verdict.ts";
 import { readSweep } from "../test/sim/sweep.ts";
 
 const ROOT = join(import.meta.dirname, "..");
@@ -25,34 +32,29 @@ const { values } = parseArgs({
   },
 });
 
-/** First runs small clusters, which are quick, then any with the mutant's triggers, then unrestricted seeds. */
 async function run(mutant: Mutant): Promise<Verdict> {
   if (mutant.test !== undefined) return await runUnitTest(mutant.name, mutant.test);
-  const all = Number(values.seeds);
-  const trigger = [
-    ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
-    ...(mutant.jobs === undefined ? [] : ["--jobs", `${mutant.jobs}`]),
-    ...(mutant.actions === undefined ? [] : ["--actions", mutant.actions.join(",")]),
-  ];
-  const kind = kindFlags(mutant);
-  const rounds = [
-    ...(kind.length === 0 ? [[...trigger, "--nodes", "3"]] : []),
-    ...(trigger.length === 0 ? [] : [[...kind, ...trigger]]),
-    kind,
-  ];
+  const sweep: RunSweep = ({ flags, first, last }, isMutated) => {
+    const all = ["--seed", `${first}`, "--seeds", `${last - first + 1}`, ...flags];
+    return isMutated ? simulate(mutant, [...all, "--invariant", mutant.invariant]) : simulateUnchanged(all);
+  };
+  return await findVerdict(sweep, batchesOf(searchesFor(mutant), Number(values.seeds)), mutant.invariant);
+}
 
-  for (const more of rounds) {
-    const verdict = await findVerdict(
-      (first, last, isMutated) => {
-        const flags = ["--seed", `${first}`, "--seeds", `${last - first + 1}`, ...more];
-        return isMutated ? simulate(mutant, flags) : simulateUnchanged(flags);
-      },
-      Math.ceil(all / rounds.length),
-      mutant.invariant,
-    );
-    if (verdict.kind !== "survived") return { ...verdict, message: [...more, verdict.message].join(" ") };
-  }
-  return { kind: "survived", message: `survived ${all} seeds` };
+/** Most seeds go to the quickest runs with the mutant's triggers, and some to unrestricted ones. */
+function searchesFor(mutant: Mutant): readonly Search[] {
+  const kind = kindFlags(mutant);
+  const restricted = [
+    ...kind,
+    ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
+    ...(mutant.actions === undefined ? [] : ["--actions", mutant.actions.join(",")]),
+    ...(mutant.actions === undefined ? ["--jobs", `${mutant.jobs ?? 0}`] : []),
+    ...(kind.length === 0 ? ["--nodes", "3"] : []),
+  ];
+  return [
+    { flags: restricted, share: 3 },
+    { flags: kind, share: 1 },
+  ];
 }
 
 /** The test must pass without the mutant, or its failure would prove nothing. */
@@ -96,7 +98,8 @@ async function simulate(mutant: Mutant | undefined, more: readonly string[]): Pr
   const argv = [...preload, "scripts/sim.ts", "--json", "--stop", "--progress", ...more];
   const child = Bun.spawn([process.execPath, ...argv], {
     cwd: ROOT,
-    env: { ...process.env, SIM_MUTANT: mutant?.name },
+    // Most of these processes end before Bun's slowest compiler has paid off.
+    env: { ...process.env, SIM_MUTANT: mutant?.name, BUN_JSC_useFTLJIT: "0" },
     stdout: "pipe",
     stderr: "pipe",
   });
@@ -107,8 +110,7 @@ async function simulate(mutant: Mutant | undefined, more: readonly string[]): Pr
     return { kind: "error", message: `--seed ${lastSeed} hung or crashed (${child.signalCode})` };
   const line = (await output).split("\n").find((one) => one.startsWith("{"));
   if (line === undefined) return { kind: "error", message: /error: .*/.exec(errors)?.[0] ?? errors };
-  const [first] = readSweep(line).violations;
-  return first === undefined ? { kind: "clean" } : { kind: "violation", ...first };
+  return { kind: "finished", violations: readSweep(line).violations };
 }
 
 /** Reads the current seed from the child's progress output, and kills the child if it stops making progress. */

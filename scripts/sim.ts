@@ -2,7 +2,7 @@
 // large sweep never used a check, and with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets
 // the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
-// [--stop] [--progress] [--pair] [--sites] [--volumes [--actions a,b]]
+// [--stop] [--invariant NAME] [--progress] [--pair] [--sites] [--volumes [--actions a,b]]
 
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
@@ -31,7 +31,7 @@ const DEFAULT_SEEDS = 100;
  */
 const SEEDS_PER_PROCESS = 50;
 /** With one of these flags, some checks may find no case. */
-const RESTRICTIONS = ["storm", "nodes", "faults", "jobs", "actions"] as const;
+const RESTRICTIONS = ["storm", "nodes", "faults", "jobs", "actions", "invariant"] as const;
 
 const { values } = parseArgs({
   options: {
@@ -42,6 +42,7 @@ const { values } = parseArgs({
     faults: { type: "string" },
     jobs: { type: "string" },
     actions: { type: "string" },
+    invariant: { type: "string" },
     workers: { type: "string", default: "1" },
     volumes: { type: "boolean", default: false },
     pair: { type: "boolean", default: false },
@@ -80,6 +81,7 @@ function optionsOf(seed: number): RunOptions {
     isAboutVolumes: values.volumes,
     hasStandby: values.pair,
     hasSites: values.sites,
+    ...(values.invariant === undefined ? {} : { invariant: values.invariant }),
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
     ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
@@ -113,6 +115,11 @@ function printViolations(violations: Sweep["violations"]): void {
     console.error(`seed ${seed} violates ${invariant}: ${sentence}`);
 }
 
+/** `--stop` ends a sweep at the first violation, or with `--invariant` at the first one of that invariant. */
+function mustStop({ violations }: Sweep): boolean {
+  return values.stop && violations.some(({ invariant }) => invariant === (values.invariant ?? invariant));
+}
+
 function sweepInThisProcess(first: number, count: number): Sweep {
   const sweep = emptySweep();
   for (let seed = first; seed < first + count; seed++) {
@@ -120,7 +127,7 @@ function sweepInThisProcess(first: number, count: number): Sweep {
     const known = sweep.violations.length;
     addSeed(sweep, optionsOf(seed));
     if (values.progress && !values.json) printViolations(sweep.violations.slice(known));
-    if (values.stop && sweep.violations.length > 0) break;
+    if (mustStop(sweep)) break;
   }
   return sweep;
 }
@@ -129,7 +136,7 @@ async function sweepInProcesses(first: number, count: number, workers: number): 
   const sweep = emptySweep();
   let next = first;
   const work = async (): Promise<void> => {
-    while (next < first + count && !(values.stop && sweep.violations.length > 0)) {
+    while (next < first + count && !mustStop(sweep)) {
       const from = next;
       next = Math.min(from + SEEDS_PER_PROCESS, first + count);
       const part = await sweepInChildProcess(from, next - from);

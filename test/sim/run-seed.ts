@@ -66,6 +66,8 @@ export type RunOptions = {
   readonly hasSites?: boolean;
   /** The user of that simulation does only these things, and no faults happen unless `faults` names some. */
   readonly actions?: readonly ActionName[];
+  /** The run continues after violations of other invariants than this one. */
+  readonly invariant?: string;
 };
 
 /**
@@ -116,7 +118,7 @@ class Run {
     const drawn = new RandomSetup(options);
     this.cluster = drawn.cluster;
     const { simulation } = this.cluster;
-    this.#findings = new ViolationRecorder(() => simulation.nowMs);
+    this.#findings = new ViolationRecorder(() => simulation.nowMs, options.invariant);
     this.#engines = new EngineChecks(this.#findings, simulation, () => this.cluster.state);
     this.#atMostOne = new AtMostOneChecks(this.#findings, this.cluster, this.#engines);
     const history = new HistoryChecks(this.#findings, simulation);
@@ -251,9 +253,8 @@ class Run {
       if (simulation.nowMs - stillSinceMs >= STABLE_MS) return;
       if (simulation.nowMs - begunMs > this.#deadlineMs()) break;
     }
-    const [first] = wanting;
-    if (first === undefined) this.#findings.report("L1", "containers are started again and again");
-    else this.#findings.report(first.invariant, first.sentence);
+    if (wanting.length === 0) this.#findings.report("L1", "containers are started again and again");
+    for (const { invariant, sentence } of wanting) this.#findings.report(invariant, sentence);
   }
 
   #unmetConditions(): ReturnType<typeof unmetConditions> {
@@ -268,7 +269,7 @@ class Run {
     const { simulation, nodes } = this.cluster;
     return {
       seed: this.#seed,
-      violation: this.#findings.first,
+      violation: this.#findings.result,
       uses: this.#findings.uses,
       hash: simulation.journal.hash,
       nodes: nodes.length,

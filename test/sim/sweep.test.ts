@@ -19,3 +19,11 @@ test("a large sweep of the simulator names the checks that never applied or were
   expect(unusedChecks(sweep, "sites")).toEqual(["E2 replacement fits", "E2 returned node", "E3 failover"]);
   expect(renderUses(sweep, "sites")).toMatch(/ 2 E1 short outage.* 0 S2 no majority.* 2 runs with a forced takeover/s);
 });
+
+test("a run that awaits one invariant is not ended by another one, but reports it", () => {
+  const findings = new ViolationRecorder(() => 0, "S7");
+  findings.report("L1 steady state", "a task is missing");
+  expect([findings.first, findings.result?.invariant]).toEqual([undefined, "L1"]);
+  findings.report("S7", "a container is left");
+  expect([findings.first?.invariant, findings.result?.invariant]).toEqual(["S7", "S7"]);
+});

@@ -7,15 +7,25 @@ export type Violation = { readonly invariant: string; readonly sentence: string;
 export class ViolationRecorder {
   readonly uses = new Map<string, number>();
   readonly #now: () => number;
+  readonly #awaited: string | undefined;
   #first: Violation | undefined;
+  #firstOther: Violation | undefined;
   readonly #waived: RegExp[] = [];
 
-  constructor(now: () => number) {
+  /** With `awaited`, only a violation of that invariant ends the run, so that no other one can hide it. */
+  constructor(now: () => number, awaited?: string) {
     this.#now = now;
+    this.#awaited = awaited;
   }
 
+  /** The violation that ends the run. */
   get first(): Violation | undefined {
     return this.#first;
+  }
+
+  /** The violation that ended the run, or else the first one that did not. */
+  get result(): Violation | undefined {
+    return this.#first ?? this.#firstOther;
   }
 
   /** Ignores these checks from now on, because something has happened after which davit does not promise them. */
@@ -39,7 +49,9 @@ export class ViolationRecorder {
   report(name: string, sentence: string): void {
     if (this.#isWaived(name)) return;
     const [invariant = name] = name.split(" ");
-    this.#first ??= { invariant, sentence, atMs: this.#now() };
+    const violation = { invariant, sentence, atMs: this.#now() };
+    if (invariant === (this.#awaited ?? invariant)) this.#first ??= violation;
+    else this.#firstOther ??= violation;
   }
 
   /** Counts a case, and reports a violation unless `holds` is true. The message is built only on failure. */

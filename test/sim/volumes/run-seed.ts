@@ -102,7 +102,7 @@ class VolumeRun {
   readonly #chance: SeededRandom;
   readonly #recoveredServiceIds = new Set<string>();
 
-  constructor({ seed, nodes, isTraced = false, actions, faults = actions && [] }: RunOptions) {
+  constructor({ seed, nodes, isTraced = false, actions, faults = actions && [], invariant }: RunOptions) {
     const chance = new SeededRandom(`volumes ${seed}`);
     const cluster = new Cluster({
       seed: `volumes ${seed}`,
@@ -112,7 +112,7 @@ class VolumeRun {
     });
     const { simulation } = cluster;
     simulation.peerIntervalMs = 30_000;
-    const findings = new ViolationRecorder(() => simulation.nowMs);
+    const findings = new ViolationRecorder(() => simulation.nowMs, invariant);
     const model = new VolumeModel(cluster);
     const checks = new DataChecks(findings, cluster, model);
     simulation.observers.push(
@@ -229,7 +229,7 @@ class VolumeRun {
     const { simulation, nodes } = this.#cluster;
     return {
       seed,
-      violation: this.#findings.first,
+      violation: this.#findings.result,
       uses: this.#findings.uses,
       hash: simulation.journal.hash,
       nodes: nodes.length,
