@@ -258,7 +258,7 @@ class Run {
   }
 
   #unmetConditions(): ReturnType<typeof unmetConditions> {
-    return unmetConditions(this.cluster, this.#engines.givenUp, this.#findings);
+    return unmetConditions(this.cluster, this.#findings);
   }
 
   #deadlineMs(): number {

@@ -31,11 +31,7 @@ const NEEDED_VERSIONS = 5;
 type UnmetCondition = Omit<Violation, "atMs">;
 
 /** Returns all conditions that are not met yet. The list is empty in steady state. */
-export function unmetConditions(
-  cluster: Cluster,
-  givenUp: ReadonlySet<Host>,
-  findings: ViolationRecorder,
-): readonly UnmetCondition[] {
+export function unmetConditions(cluster: Cluster, findings: ViolationRecorder): readonly UnmetCondition[] {
   const { running, state } = cluster;
   if (running === undefined)
     return findings.exempts("L1 nodes obey old data", isTakenOver(cluster))
@@ -53,7 +49,7 @@ export function unmetConditions(
   countCases(state, findings);
   return [
     ...[...state.service.values()].flatMap((service) => checkService(cluster, service, hosts)),
-    ...hosts.flatMap((host) => checkOrphans(state, host, givenUp)),
+    ...hosts.flatMap((host) => checkOrphans(state, host)),
     ...hosts.flatMap((host) => checkNodeConditions(state, host)),
     ...checkDrains(state, hosts, running.clock.nowMs()),
     ...staleRuleMessages(hosts).map((sentence) => ({ invariant: "S14", sentence })),
@@ -221,8 +217,7 @@ function hasHealthyContainer(hosts: readonly Host[], task: Task): boolean {
 
 // --- S7
 
-function checkOrphans(state: State, host: Host, givenUp: ReadonlySet<Host>): readonly UnmetCondition[] {
-  if (givenUp.has(host)) return [];
+function checkOrphans(state: State, host: Host): readonly UnmetCondition[] {
   const isAssigned = (container: SimContainer): boolean => {
     const task = state.task.get(container.labels["davit.task"] ?? "");
     return task !== undefined && task.nodeId === host.id && task.desired === "running";

@@ -362,7 +362,7 @@ const AGENTS: readonly Mutant[] = [
     in: "planTaskOrRemoval",
     find: "return planRemoval(input, taskId, run, containers);",
     replace: "return planRemoval(input, taskId, run, []);",
-    faults: ["host loses power", "node isolated"],
+    faults: ["host suspended", "agent paused", "node isolated for a whole lease"],
   },
   {
     name: "an exit whose event was lost is never noticed",
@@ -381,11 +381,11 @@ const AGENTS: readonly Mutant[] = [
   },
   {
     name: "a delta is applied regardless of its base version",
-    invariant: "S5",
+    invariant: "S2",
     in: "applyDelta",
     find: 'if (storedVersion !== undefined && compareDocumentVersions(delta, storedVersion) < 0) return { kind: "stale" }; if (delta.base !== undefined && (storedVersion === undefined || compareDocumentVersions(delta.base, storedVersion) !== 0))',
     replace: "if (storedVersion === undefined && delta.base !== undefined)",
-    faults: ["agent paused", "host suspended", "coordinator killed", "agent's disk slow"],
+    faults: ["frames come twice", "agent's disk slow"],
   },
   {
     name: "a volume is inspected endlessly after the clock was set back",
