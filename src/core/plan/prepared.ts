@@ -70,6 +70,7 @@ function obsoleteReason({ view }: PlanBuilder, { rollout }: ServiceSnapshot, tas
  */
 export function startWhenUnblocked(
   builder: PlanBuilder,
+  { tasks }: ServiceSnapshot,
   { active, terminating }: Slot,
   task: EvaluatedTask,
   lostTasks: readonly EvaluatedTask[],
@@ -82,9 +83,11 @@ export function startWhenUnblocked(
     (!other.isOnLostNode || lostTasks.includes(other));
   const isExclusive = template !== undefined && needsStopFirst(template);
   // A task on the same node may still hold its ports and devices.
-  const mustStopFirst = (other: EvaluatedTask): boolean =>
-    isExclusive || other.record.id === record.replaces || other.record.nodeId === record.nodeId;
-  const stoppingTasks = terminating.filter(mustStopFirst);
+  const mustStopFirst = (other: EvaluatedTask): boolean => isExclusive || other.record.nodeId === record.nodeId;
+  // While two versions run side by side, the replaced task may be in the other version's slot.
+  const stoppingTasks = tasks.filter((other) =>
+    other.record.id === record.replaces ? other.isTerminating : terminating.includes(other) && mustStopFirst(other),
+  );
   const runningTask = active.find(isRunning);
   const predecessor = runningTask ?? stoppingTasks[0];
   if (predecessor === undefined) {

@@ -58,6 +58,7 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
     else if (task.record.isPrepareOnly === true)
       startWhenUnblocked(
         builder,
+        snapshot,
         slot,
         task,
         builder.view.failoverSuspended

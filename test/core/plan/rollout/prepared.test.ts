@@ -9,6 +9,7 @@ import { endpointStatesOf } from "../../../../src/core/routes/endpoint-state.ts"
 import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { one, running, three, versions } from "./rollout-fixtures.ts";
+import { GREEN } from "./trial-fixtures.ts";
 
 const STOP_FIRST: Partial<UpdatePolicy> = { order: "stop-first" };
 
@@ -87,6 +88,20 @@ describe("stop-first updates", () => {
     world.run(12_000);
     expect(world.live("web").map(({ id }) => id)).toEqual(before);
     expect(world.plan()).toEqual([]);
+  });
+
+  test("a container that was created in advance still waits for the old task if a blue-green update returns to that task's image", () => {
+    const world = oneOnOneNode();
+    update(world, one);
+    for (let round = 0; round < 10 && prepared(world)[0]?.startsAfter === undefined; round++) {
+      world.stepAgents();
+      world.planUntilIdle();
+    }
+    const [waiting] = prepared(world);
+    expect(waiting?.startsAfter).toHaveLength(1);
+    world.deploy("web", one, template(), { strategy: GREEN });
+    world.planUntilIdle();
+    expect(prepared(world).map(({ id }) => id)).toEqual([waiting?.id]);
   });
 
   test("a paused stop-first update keeps the container that it created in advance, stops nothing, and continues when it is resumed", () => {
