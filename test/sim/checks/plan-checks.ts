@@ -345,9 +345,15 @@ export class PlanChecks extends BaseObserver {
       !this.#failed.has(key),
       () => `${nameOf(state, task)} is made of version ${task.specVersion}, which failed`,
     );
+    const current = versionKey(task.serviceId, state.service.get(task.serviceId)?.version ?? 0);
+    const own = versionKey(task.serviceId, task.specVersion);
+    // The user may have deployed the same template again, under a new number.
+    const isDeployedAgain =
+      own !== current &&
+      state.serviceVersion.get(own)?.templateHash === state.serviceVersion.get(current)?.templateHash;
     this.#findings.check(
       "S11 rejected version",
-      state.task.has(task.id) || !this.#rollbacks.hasRejected(task.serviceId, task.specVersion),
+      isDeployedAgain || !this.#rollbacks.hasRejected(task.serviceId, task.specVersion),
       () => `${nameOf(state, task)} is made of version ${task.specVersion}, which the user rejected`,
     );
   }
