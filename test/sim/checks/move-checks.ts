@@ -3,7 +3,7 @@
 // update parallelism. S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
 
 import { hasTerminated, isOnShuttingDownNode } from "../../../src/core/facts/tasks.ts";
-import type { Change, Service, Task } from "../../../src/core/model/records.ts";
+import type { Change, Node, Service, Task } from "../../../src/core/model/records.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChange, copyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
 import type { Commit } from "../../../src/ports/store.ts";
@@ -18,6 +18,8 @@ export class MoveChecks extends BaseObserver {
   readonly #hosts: readonly HostContainers[];
   /** Services that have had a task assigned to a node. */
   readonly #begun = new Set<string>();
+  /** The generic resources that each task's node had when the task was placed or prepared. */
+  readonly #offered = new Map<string, Node["generic"]>();
   #state: MutableState | undefined;
   #coordinating: RunningCoordinator | undefined;
 
@@ -51,7 +53,10 @@ export class MoveChecks extends BaseObserver {
     const task = change.record;
     const before = state.task.get(task.id);
     if (before === undefined) this.#checkParallelism(state, task);
-    if (task.nodeId !== undefined && before?.nodeId === undefined) this.#checkDependencies(state, task);
+    if (task.nodeId !== undefined && before?.nodeId === undefined) {
+      this.#checkDependencies(state, task);
+      this.#offered.set(task.id, state.node.get(task.nodeId)?.generic);
+    }
     if (acquiresResources(state, task)) this.#checkSingleWriter(state, task);
     if (task.deregistration !== undefined && before?.deregistration === undefined && before !== undefined)
       this.#checkReplacementHealthy(state, before, task);
@@ -135,7 +140,7 @@ export class MoveChecks extends BaseObserver {
 
   // --- S12
 
-  #checkGenericResources(state: MutableState, { nodeId: id, serviceId, specVersion }: Task): void {
+  #checkGenericResources(state: MutableState, { id: taskId, nodeId: id, serviceId, specVersion }: Task): void {
     const node = id === undefined ? undefined : state.node.get(id);
     const asked = specOf(state, serviceId, specVersion)?.template.resources.reservations.generic ?? {};
     if (node === undefined || Object.keys(asked).length === 0) return;
@@ -147,12 +152,14 @@ export class MoveChecks extends BaseObserver {
       const { generic = {} } = specOf(state, task.serviceId, task.specVersion)?.template.resources.reservations ?? {};
       for (const [kind, amount] of Object.entries(generic)) taken.set(kind, (taken.get(kind) ?? 0) + amount);
     }
-    for (const [kind, amount] of [...taken].filter(([name]) => name in asked))
+    for (const [kind, amount] of [...taken].filter(([name]) => name in asked)) {
+      const has = Math.max(amountOf(node.generic?.[kind]), amountOf(this.#offered.get(taskId)?.[kind]));
       this.#findings.check(
         "S12 generic resources",
-        amount <= amountOf(node.generic?.[kind]),
-        () => `${amount} ${kind} are given on ${node.name}, which has ${amountOf(node.generic?.[kind])}`,
+        amount <= has,
+        () => `${amount} ${kind} are given on ${node.name}, which has ${has}`,
       );
+    }
   }
 
   /** Checks that every earlier task of the slot that wrote to the same volume has stopped, according to its node. */
