@@ -60,11 +60,17 @@ function unreplacedSlots(
     if (task === undefined || service === undefined || task.slot > (desiredReplicas(service) ?? -1)) continue;
     if (tasks.every((one) => isDown(world, one) && isReplaceable(world, service, one)))
       found.set(
-        `${key}/${tasks.map(({ id }) => id).join()}`,
+        `${key}/${tasks.map((one) => `${one.id} ${outageOf(world, one)}`).join()}`,
         `${service.name}.${task.slot} ran on a node that ${why}, and nothing takes its place`,
       );
   }
   return found;
+}
+
+/** Tells one outage of a task's node from the next, because the node may have recovered between two polls. */
+function outageOf({ state }: World, { nodeId }: Task): string {
+  const status = state.nodeStatus.get(nodeId ?? "");
+  return `${status?.lastSeenAtMs} ${status?.conditions?.engine?.sinceMs}`;
 }
 
 /** Whether the task can be replaced without delay: it has no local data, no task lease and no failover delay. */
