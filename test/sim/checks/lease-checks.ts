@@ -204,7 +204,10 @@ export class LeaseChecks extends BaseObserver {
 
   /** A task whose data is only on lost nodes must not be replaced. */
   #checkDataAvailable(coordinating: RunningCoordinator, before: Task, task: Task): void {
-    const pins = before.volumes.flatMap((id) => coordinating.queue.state.volumePin.get(asId(id)) ?? []);
+    const { volume, volumePin } = coordinating.queue.state;
+    const pins = [...volume.values()].flatMap(({ id, name }) =>
+      before.volumes.includes(name) ? (volumePin.get(id) ?? []) : [],
+    );
     const isThere = ({ nodeIds }: VolumePin): boolean =>
       nodeIds.length === 0 || nodeIds.some((id) => !isMarkedLost(coordinating, id));
     this.#findings.check(
