@@ -47,6 +47,8 @@ function searchesFor(mutant: Mutant): readonly Search[] {
   const restricted = [
     ...kind,
     ...(mutant.faults === undefined ? [] : ["--faults", mutant.faults.join(",")]),
+    ...(mutant.commands === undefined ? [] : ["--commands", mutant.commands.join(",")]),
+    ...(mutant.services === undefined ? [] : ["--services", mutant.services]),
     ...(mutant.actions === undefined ? [] : ["--actions", mutant.actions.join(",")]),
     ...(mutant.actions === undefined ? ["--jobs", `${mutant.jobs ?? 0}`] : []),
     ...(kind.length === 0 ? ["--nodes", "3"] : []),

@@ -2,7 +2,8 @@
 // large sweep never used a check, and with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets
 // the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED|new] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
-// [--stop] [--invariant NAME] [--progress] [--pair] [--sites] [--volumes [--actions a,b]]
+// [--commands a,b] [--services TRAIT] [--stop] [--invariant NAME] [--progress] [--pair] [--sites]
+// [--volumes [--actions a,b]]
 
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
@@ -10,7 +11,9 @@ import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
 import { SITE_FAULTS } from "../test/sim/sites/site-workload.ts";
 import { ACTION_NAMES } from "../test/sim/volumes/data-operator.ts";
 import { FAULTS } from "../test/sim/workload/faults.ts";
+import { COMMAND_NAMES } from "../test/sim/workload/operator.ts";
 import { PAIR_FAULTS } from "../test/sim/workload/pair-faults.ts";
+import { SERVICE_TRAITS } from "../test/sim/workload/services.ts";
 import {
   addSeed,
   addSweep,
@@ -31,7 +34,7 @@ const DEFAULT_SEEDS = 100;
  */
 const SEEDS_PER_PROCESS = 50;
 /** With one of these flags, some checks may find no case. */
-const RESTRICTIONS = ["storm", "nodes", "faults", "jobs", "actions", "invariant"] as const;
+const RESTRICTIONS = ["storm", "nodes", "faults", "jobs", "commands", "services", "actions", "invariant"] as const;
 
 const { values } = parseArgs({
   options: {
@@ -41,6 +44,8 @@ const { values } = parseArgs({
     nodes: { type: "string" },
     faults: { type: "string" },
     jobs: { type: "string" },
+    commands: { type: "string" },
+    services: { type: "string" },
     actions: { type: "string" },
     invariant: { type: "string" },
     workers: { type: "string", default: "1" },
@@ -64,6 +69,13 @@ if (MODES.length > 1) {
 const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(
   ({ name }) => name,
 );
+const UNREAD = (values.volumes ? (["jobs", "commands", "services"] as const) : (["actions"] as const)).find(
+  (name) => values[name] !== undefined,
+);
+if (UNREAD !== undefined) {
+  console.error(`sim: --${UNREAD} ${values.volumes ? "does not work with" : "needs"} --volumes`);
+  process.exit(2);
+}
 const KIND = MODES[0] ?? "general";
 const MODE_FLAG = MODES.map((name) => `--${name} `).join("");
 
@@ -86,17 +98,21 @@ function optionsOf(seed: number): RunOptions {
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
     ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
     ...(values.faults === undefined ? {} : { faults: parseNames("fault", values.faults, FAULT_NAMES) }),
+    ...(values.commands === undefined ? {} : { commands: parseNames("command", values.commands, COMMAND_NAMES) }),
+    ...(values.services === undefined ? {} : { services: parseName("trait", values.services, SERVICE_TRAITS) }),
     ...(values.actions === undefined ? {} : { actions: parseNames("action", values.actions, ACTION_NAMES) }),
   };
 }
 
 function parseNames<Name extends string>(noun: string, text: string, known: readonly Name[]): readonly Name[] {
-  return text.split(",").map((name) => {
-    const found = known.find((one) => one === name);
-    if (found !== undefined) return found;
-    console.error(`sim: there is no ${noun} "${name}"; there are: ${known.join(", ")}`);
-    process.exit(2);
-  });
+  return text.split(",").map((name) => parseName(noun, name, known));
+}
+
+function parseName<Name extends string>(noun: string, name: string, known: readonly Name[]): Name {
+  const found = known.find((one) => one === name);
+  if (found !== undefined) return found;
+  console.error(`sim: there is no ${noun} "${name}"; there are: ${known.join(", ")}`);
+  process.exit(2);
 }
 
 /** Runs one seed, and prints its full trace if requested. */

@@ -20,10 +20,10 @@ import { FAILOVER_RULE, SiteChecks } from "./sites/site-checks.ts";
 import { SITE_FAULTS } from "./sites/site-workload.ts";
 import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
-import { Operator } from "./workload/operator.ts";
+import { type CommandName, Operator } from "./workload/operator.ts";
 import { PAIR_FAULTS } from "./workload/pair-faults.ts";
 import { UntrustedClients } from "./workload/untrusted-clients.ts";
-import { ServiceGenerator } from "./workload/services.ts";
+import { ServiceGenerator, type ServiceTrait } from "./workload/services.ts";
 import type { SeededRandom } from "./kernel/seeded-random.ts";
 import type { ActionName } from "./volumes/data-operator.ts";
 import { Cluster } from "./world/cluster.ts";
@@ -58,6 +58,10 @@ export type RunOptions = {
   readonly faults?: readonly string[];
   /** The number of jobs in each stack. If absent, a small random number is used. */
   readonly jobs?: number;
+  /** The user gives only these commands, and gives them often. */
+  readonly commands?: readonly CommandName[];
+  /** All services have this trait. */
+  readonly services?: ServiceTrait;
   /** Runs the simulation of volumes instead. */
   readonly isAboutVolumes?: boolean;
   /** Gives the coordinator a standby, and adds the faults and checks of a pair. */
@@ -148,14 +152,14 @@ class Run {
       network.poll();
     };
     reportLoggedBugs(simulation.journal, this.#findings);
-    const maker = new ServiceGenerator(simulation, drawn.areBadImagesMade, options.jobs);
+    const maker = new ServiceGenerator(simulation, drawn.areBadImagesMade, options.jobs, options.services);
     this.#operator = new Operator(this.cluster, maker, history, this.#engines);
     this.#faults = new FaultInjector(this.cluster, drawn.faults, this.#untrustedClients);
     for (const host of this.cluster.nodes) {
       const neighbour = host.engine.put(`${FOREIGN_CONTAINER}-${host.name}`, {}, undefined);
       host.engine.start(neighbour);
     }
-    this.#scheduleUserAction(drawn.actEveryMs);
+    this.#scheduleUserAction(drawn.actEveryMs, options.commands);
     this.#scheduleChecks(simulation.chance.fork("looks"), [
       new DeadlineCheck(this.#findings, this.cluster, LOST_NODE_RULE),
       new DeadlineCheck(this.#findings, this.cluster, ENGINE_DOWN_RULE),
@@ -179,13 +183,13 @@ class Run {
     });
   }
 
-  #scheduleUserAction(everyMs: number): void {
+  #scheduleUserAction(everyMs: number, commands: RunOptions["commands"]): void {
     const { simulation } = this.cluster;
     const chance = simulation.chance.fork(`acts ${simulation.scheduler.count}`);
     simulation.scheduler.after(chance.exponential(everyMs), undefined, () => {
       if (!this.#isActing) return;
-      this.#operator.act();
-      this.#scheduleUserAction(everyMs);
+      this.#operator.act(commands);
+      this.#scheduleUserAction(everyMs, commands);
     });
   }
 
@@ -294,7 +298,7 @@ class RandomSetup {
   readonly areBadImagesMade: boolean;
   readonly actEveryMs: number;
 
-  constructor({ seed, nodes, isTraced, faults, hasStandby = false, hasSites = false }: RunOptions) {
+  constructor({ seed, nodes, isTraced, faults, commands, hasStandby = false, hasSites = false }: RunOptions) {
     const first = new Cluster({ seed: `${seed}`, nodes: 0 }).simulation.chance.fork("draw");
     this.cluster = new Cluster({
       seed: `${seed}`,
@@ -306,7 +310,7 @@ class RandomSetup {
     });
     const part = hasSites ? first.oneOf(0, 0.05, 0.2) : first.oneOf(0.05, 0.2, 0.4, 0.7);
     this.areBadImagesMade = first.happens(0.5);
-    this.actEveryMs = first.oneOf(3_000, 8_000, 20_000, 60_000);
+    this.actEveryMs = first.oneOf(3_000, 8_000, ...(commands === undefined ? [20_000, 60_000] : [15_000]));
     const known = [...FAULTS, ...(hasStandby ? PAIR_FAULTS : []), ...(hasSites ? SITE_FAULTS : [])];
     this.faults =
       faults === undefined

@@ -20,7 +20,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "safeReplacementDelayMs",
     find: "return (leaseMs + template.container.stopGraceMs) * (1 + 2 * CLOCK_RATE_ERROR) + KILL_MARGIN_MS;",
     replace: "return leaseMs * (1 + 2 * CLOCK_RATE_ERROR);",
-    faults: PARTITION_FAULTS,
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a renewal extends task leases before its assignments are stored",
@@ -28,7 +30,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "confirmLease",
     find: "const hasRequiredVersion = ({ requiredVersion }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(requiredVersion, storedVersion) <= 0;",
     replace: "const hasRequiredVersion = (_: PendingRenewal): boolean => storedVersion !== undefined;",
-    faults: [...PARTITION_FAULTS, "agent's disk slow"],
+    faults: ["node isolated for a whole lease", "agent's disk slow"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a renewal does not require the current assignments",
@@ -36,7 +40,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "NodeSession.#renewLease",
     find: "...(assignmentsVersion === undefined ? {} : { assignmentsVersion })",
     replace: "assignmentsVersion: { epoch: 0, generation: 0 }",
-    faults: [...PARTITION_FAULTS, "agent's disk slow"],
+    faults: ["node isolated for a whole lease", "agent's disk slow"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a task's lease starts at the renewal, not at the heartbeat",
@@ -45,7 +51,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     find: "const renewals = requiredVersion === undefined ? [] : [{ sentMs, requiredVersion }];",
     replace:
       "const renewals = requiredVersion === undefined ? [] : [{ sentMs: (lease.sendTimesBySeq.get(lease.nextSeq - 1) ?? sentMs) + 8_000, requiredVersion }];",
-    faults: PARTITION_FAULTS,
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a restarted agent has full leases for its tasks",
@@ -53,7 +61,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "LeaseStore.load",
     find: "initialLease(endsBootMs, confirmedBootMs));",
     replace: "initialLease(endsBootMs, clock.bootMs() + 60_000));",
-    faults: ["agent killed", "node isolated", "host loses power"],
+    faults: ["node isolated for a whole lease", "agent killed"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a task keeps running after its lease expires",
@@ -61,7 +71,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "planLeaseExpiryStops",
     find: "if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > 0) return [];",
     replace: "if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > -3_600_000) return [];",
-    faults: ["node isolated", "node cut from coordinator"],
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "the stop of a task whose lease expired is delayed",
@@ -70,7 +82,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     find: ".filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))",
     replace:
       ".filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id) && input.nowMs % 5_000 < 1)",
-    faults: ["node isolated", "node cut from coordinator"],
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a task is started without a lease",
@@ -78,7 +92,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "leaseWaitReason",
     find: "if (input.leaseLeftMs(leaseMs) <= START_MARGIN_MS)",
     replace: "if (leaseMs === 0)",
-    faults: ["node isolated", "node cut from coordinator", "container dies", "agent killed"],
+    faults: ["node isolated for a whole lease", "agent killed", "watchdog killed"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a replacement is placed before the end of its predecessor is committed",
@@ -86,7 +102,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "ClusterView.mayStillRun",
     find: "if (world.routesGeneration < stopGeneration) return true;",
     replace: "",
-    faults: [...PARTITION_FAULTS, "coordinator's disk slow"],
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a lost node's task counts as stopped",
@@ -94,7 +112,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "ClusterView.mayStillRun",
     find: "if (!hasTaskLease(world, task)) return !isOnLostNode(world, task);",
     replace: "if (isOnLostNode(world, task)) return false;",
-    faults: PARTITION_FAULTS,
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "an at-most-one task is placed while another task of its slot may run",
@@ -102,7 +122,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "PlanBuilder.#findConflictingTask",
     find: 'if (task.slot === 0 || template.onLeaseLost !== "stop") return undefined;',
     replace: "if (task.slot >= 0) return undefined;",
-    faults: PARTITION_FAULTS,
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["image", "scale", "node"],
   },
   {
     name: "a task with a lease gets no cgroup that the watchdog watches",
@@ -111,6 +133,8 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     find: "if (task.leaseMs === undefined) return request;",
     replace: "if (task.leaseMs !== 0) return request;",
     faults: ["agent paused for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "the watchdog's deadline is too late",
@@ -119,6 +143,8 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     find: "Math.floor(confirmedBootMs + leaseMs + container.stopGraceMs)",
     replace: "Math.floor(confirmedBootMs + 2 * leaseMs + container.stopGraceMs)",
     faults: ["agent paused for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "the watchdog's deadline omits the stop grace period and half of the lease",
@@ -135,6 +161,8 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     find: 'if (leaseMs === undefined || (desired !== "running" && !deadlines.has(taskId))) continue;',
     replace: "if (leaseMs === undefined) continue;",
     faults: ["start completes late"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "a fencing token does not rise within an epoch",
@@ -154,11 +182,13 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a node's silence is overcounted when the coordinator stalls",
-    invariant: "S4",
+    invariant: "S3",
     in: "unresponsiveMsOf",
     find: "Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs)",
     replace: "(Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs) * 4",
-    faults: PARTITION_FAULTS,
+    faults: ["node isolated for a whole lease"],
+    services: "lease",
+    commands: ["nothing"],
   },
   {
     name: "the failover delay for a lost node is ignored",

@@ -3,12 +3,6 @@
 
 import type { Mutant } from "./mutant.ts";
 
-const COORDINATOR_OUTAGES = [
-  "coordinator killed",
-  "coordinator loses power",
-  "coordinator killed after a commit",
-] as const;
-
 /** With three jobs per stack, the third sometimes depends on both others. */
 const JOBS = 3;
 
@@ -28,8 +22,9 @@ export const JOB_MUTANTS: readonly Mutant[] = [
     find: "const lateMs = nowMs - scheduledAtMs;",
     replace:
       'const lateMs = nowMs - scheduledAtMs;\n  if (missedCount > 0) return void builder.steps.push({ kind: "job", job: updatedContext.job });',
-    faults: COORDINATOR_OUTAGES,
+    faults: ["coordinator's wall clock stepped"],
     jobs: JOBS,
+    commands: ["nothing"],
   },
   {
     name: "the number of missed scheduled runs is not recorded",
@@ -37,8 +32,9 @@ export const JOB_MUTANTS: readonly Mutant[] = [
     in: "planScheduledRun",
     find: "const scheduleFields = { scheduledAtMs, ...(missedCount === 0 ? {} : { missedRunCount: missedCount }) };",
     replace: "const scheduleFields = { scheduledAtMs };",
-    faults: COORDINATOR_OUTAGES,
+    faults: ["coordinator's wall clock stepped"],
     jobs: JOBS,
+    commands: ["nothing"],
   },
   {
     name: "the starting deadline is ignored",

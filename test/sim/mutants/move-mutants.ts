@@ -41,10 +41,11 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "new limits are reported as applied without being sent to the engine",
-    invariant: "L1",
+    invariant: "L2",
     in: "planResize",
     find: "if (currentLimits === desiredLimits) return",
     replace: 'if (currentLimits !== "") return',
+    commands: ["resources"],
   },
   {
     name: "a node that was lost twice gets no task, although one is pending",
@@ -60,6 +61,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     in: "isDrainDeadlinePassed",
     find: "return untilMs !== undefined && view.isDue(untilMs);",
     replace: "return untilMs !== undefined && untilMs < 0;",
+    commands: ["placement"],
   },
   {
     name: "a restart prepares the tasks of all slots at once",
@@ -68,6 +70,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     find: "let remainingPreparations = policy.parallelism === 0",
     replace:
       "let remainingPreparations = policy.parallelism === 0 || snapshot.rollout?.fromVersion === snapshot.service.version",
+    services: "many replicas",
+    commands: ["force"],
   },
   {
     name: "replace_after is ignored while the engine is down",

@@ -2,6 +2,8 @@
 // or a unit test must catch.
 
 import type { ActionName } from "../volumes/data-operator.ts";
+import type { CommandName } from "../workload/operator.ts";
+import type { ServiceTrait } from "../workload/services.ts";
 
 type Catcher =
   /** The invariant that must fail. The failure of another one does not count. */
@@ -18,7 +20,11 @@ export type Mutant = Catcher & {
   readonly replace: string;
   /** The faults that expose the bug. If absent, any faults are used. */
   readonly faults?: readonly string[];
-  /** The number of jobs per stack that exposes the bug. If absent, the number is random. */
+  /** The user's commands that expose the bug. If absent, any commands are used. */
+  readonly commands?: readonly CommandName[];
+  /** The kind of services that exposes the bug. */
+  readonly services?: ServiceTrait;
+  /** The number of jobs per stack that exposes the bug. */
   readonly jobs?: number;
   /** The user's actions that expose the bug. If present, the simulation of volumes runs. */
   readonly actions?: readonly ActionName[];

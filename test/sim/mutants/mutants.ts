@@ -33,6 +33,8 @@ const LEASES: readonly Mutant[] = [
     replace:
       'if (this.#isOpen) this.#shared.lease.renew(this.#shared.lease.recordHeartbeat(), 6_000);\n    if (frame.type === "leaseRenewal") return this.#handleLeaseRenewal(frame);',
     faults: ["node cut one way", "node clogged", "slow network"],
+    commands: ["image", "scale"],
+    services: "many replicas",
   },
   {
     name: "sending a heartbeat renews the lease",
@@ -117,7 +119,9 @@ const TRUST: readonly Mutant[] = [
     in: "AssignmentStore.receive",
     find: "this.#queue.run(() => this.#receive(delta));",
     replace: "this.#receive(delta);",
-    faults: ["agent paused", "host suspended", "agent's disk slow", "node isolated", "coordinator killed"],
+    faults: ["agent's disk slow", "coordinator killed", "coordinator stopped"],
+    commands: ["image", "scale"],
+    services: "many replicas",
   },
   {
     name: "an agent accepts any epoch chain",
@@ -200,7 +204,9 @@ const PLANS: readonly Mutant[] = [
     in: "BatchBudget.tryConsume",
     find: "(stopsHealthy && this.#remainingStops <= 0)",
     replace: "(stopsHealthy && this.#remainingStops < -99)",
-    faults: [...NODE_LOSS, "container dies"],
+    faults: ["container dies", "node isolated"],
+    services: "many replicas",
+    commands: ["image"],
   },
   {
     name: "a rollback is rolled back",
@@ -208,6 +214,9 @@ const PLANS: readonly Mutant[] = [
     in: "failRollout",
     find: 'policy.failureAction === "rollback" && !service.isRollback;',
     replace: 'policy.failureAction === "rollback";',
+    services: "rollback",
+    commands: ["image", "rollback"],
+    faults: ["container dies"],
   },
   {
     name: "a rollback returns to the previous version even if it was not stable",
@@ -215,6 +224,9 @@ const PLANS: readonly Mutant[] = [
     in: "lastGoodVersion",
     find: "if (candidate !== undefined && isGoodVersion(service, candidate))",
     replace: "if (candidate !== undefined)",
+    services: "rollback",
+    commands: ["image", "deploy twice"],
+    faults: ["container dies"],
   },
   {
     name: "a failed version gets more tasks",
@@ -236,6 +248,8 @@ const PLANS: readonly Mutant[] = [
     in: "needsStopFirst",
     find: 'return template.container.mounts.some((mount) => mount.kind === "volume" && !mount.readOnly);',
     replace: "return template.container.mounts.length < 0;",
+    services: "volume",
+    commands: ["image"],
   },
   {
     name: "a pending writer is placed while another one still writes",
@@ -243,6 +257,8 @@ const PLANS: readonly Mutant[] = [
     in: "placeOrWait",
     find: "if (blockingTask !== undefined) builder.setWaitReason(",
     replace: "if (blockingTask !== undefined && record.slot < 0) builder.setWaitReason(",
+    services: "volume",
+    commands: ["image", "node", "rollback"],
   },
   {
     name: "an immediately reverted change starts a second writer",
@@ -250,6 +266,8 @@ const PLANS: readonly Mutant[] = [
     in: "replaceTask",
     find: ": reasonToWait(view, slot.terminating, version.spec.template)",
     replace: ": undefined",
+    services: "volume",
+    commands: ["image", "deploy twice", "rollback"],
   },
   {
     name: "a prepared task starts before the old one has stopped",
@@ -264,6 +282,8 @@ const PLANS: readonly Mutant[] = [
     in: "obsoleteReason",
     find: "if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;",
     replace: "",
+    services: "many replicas",
+    commands: ["image", "rollback"],
   },
   {
     name: "a task is stopped before it is removed from the routes",
@@ -286,6 +306,8 @@ const PLANS: readonly Mutant[] = [
     find: "if (reason === undefined) return false;",
     replace: 'if (reason !== "") return false;',
     faults: NODE_LOSS,
+    services: "volume",
+    commands: ["nothing"],
   },
   {
     name: "a draining node still gets tasks",
@@ -315,6 +337,8 @@ const PLANS: readonly Mutant[] = [
     find: "preferredTask !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;",
     replace:
       "preferredTask !== undefined && replacementPairs(reachableTasks).length === 0 && !currentTasks.includes(task);",
+    services: "rollback",
+    commands: ["image", "node"],
   },
   {
     name: "a lost node's tasks are not replaced",
@@ -363,6 +387,7 @@ const AGENTS: readonly Mutant[] = [
     find: "return planRemoval(input, taskId, run, containers);",
     replace: "return planRemoval(input, taskId, run, []);",
     faults: ["host suspended", "agent paused", "node isolated for a whole lease"],
+    commands: ["confirm dead", "image", "scale", "deploy"],
   },
   {
     name: "an exit whose event was lost is never noticed",
@@ -393,7 +418,9 @@ const AGENTS: readonly Mutant[] = [
     in: "planCreate",
     find: "run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;",
     replace: "run;",
-    faults: ["wall clock stepped", "network rules fail", "engine slow", "engine away for long", "container dies"],
+    faults: ["wall clock stepped", "network rules fail"],
+    services: "volume",
+    commands: ["image", "nothing"],
   },
 ];
 

@@ -41,6 +41,8 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
     in: "wasReady",
     find: 'return status?.state === "running" && status.healthy === true;',
     replace: "return status !== undefined;",
+    faults: ["container dies", "engine away for long"],
+    services: "rollback",
   },
   {
     name: "a peer's health report restores a deregistered endpoint",

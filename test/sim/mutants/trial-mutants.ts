@@ -5,7 +5,7 @@ import type { Mutant } from "./mutant.ts";
 export const TRIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "a wall clock jump counts as elapsed time",
-    invariant: "S20",
+    invariant: "L2",
     in: "clockJumpChanges",
     find: "if (isJump) return [clockUpdate, ...shiftTimestamps(state, jumpMs)];",
     replace: "if (isJump) return [clockUpdate];",
@@ -18,6 +18,8 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
     find: "if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
     replace:
       "if (healthyOrCompletedSlots(taskSets.newSlots).some((one) => one.slot === slot.slot && one.boundNodeId === slot.boundNodeId))\n      for (const task of slot.active) builder.stopGracefully(task, `updated to version ${snapshot.service.version}`);\n    else if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
+    services: "trial",
+    commands: ["image", "nothing"],
   },
   {
     name: "automatic promotion counts the time in which a canary was unhealthy",
@@ -25,7 +27,9 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
     in: "planTrial",
     find: "if (rollout.healthySinceMs !== undefined) resetHealthyTimer(builder, rollout, workingCount, newSlots.length);",
     replace: "if (rollout.healthySinceMs !== undefined) return;",
-    faults: ["container dies", "host loses power", "node isolated", "engine restarted"],
+    faults: ["container dies"],
+    services: "trial",
+    commands: ["image", "nothing"],
   },
   {
     name: "a rollback starts with a trial phase",
@@ -36,10 +40,12 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "the progress deadline counts the time of a pause",
-    invariant: "S11",
+    invariant: "L2",
     in: "resume",
     find: "const atMs = isManualPause ? lastProgressMs + pausedMs : nowMs;",
     replace: "const atMs = isManualPause ? lastProgressMs : nowMs;",
+    services: "many replicas",
+    commands: ["image", "rollout", "nothing"],
   },
   {
     name: "a blue-green update switches before its new tasks are healthy",
@@ -54,14 +60,18 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
     in: "stopSupersededTasks",
     find: "if (isNewTask(task) || task.isCurrent) continue;",
     replace: "if (isNewTask(task)) continue;",
+    services: "trial",
+    commands: ["image", "rollback", "rollout"],
   },
   {
     name: "more canaries are started than were requested",
-    invariant: "S10",
+    invariant: "S8",
     in: "taskSetsOf",
     find: 'phaseOf(rollout) === "switched" ? awaitedSlots.length : trialSlotCount(strategy, awaitedSlots.length);',
     replace:
       'phaseOf(rollout) === "switched" ? awaitedSlots.length : trialSlotCount(strategy, awaitedSlots.length) + 1;',
+    services: "trial",
+    commands: ["image"],
   },
   {
     name: "a rollout that makes no progress never ends",
@@ -69,5 +79,7 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
     in: "isProgressDeadlineExceeded",
     find: "if (rollout.fromVersion === undefined) return false;",
     replace: "if (rollout.toVersion > 0) return false;",
+    services: "rollback",
+    commands: ["image", "resources"],
   },
 ];

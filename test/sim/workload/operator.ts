@@ -19,13 +19,40 @@ import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { hasUnfinishedJoin, randomSiteAction } from "../sites/site-workload.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
-import { setGpusAction, randomPlacementAction, withRandomResources } from "./placement-actions.ts";
+import { setGpusAction, randomPlacementAction, type UserAction, withRandomResources } from "./placement-actions.ts";
 import { randomRolloutRequest } from "./rollouts.ts";
 import { isWorkingImage, type ServiceGenerator } from "./services.ts";
 
 const MAX_STACKS = 3;
 /** A drained node is removed after this time if it is empty by then. */
 const DRAIN_WAIT_MS = 30_000;
+
+/** A number below 100 selects the first command whose limit is above it. */
+const DICE = [
+  ["image", 30],
+  ["job", 38],
+  ["scale", 48],
+  ["force", 54],
+  ["rollback", 58],
+  ["rollout", 66],
+  ["policy", 70],
+  ["drop service", 74],
+  ["drop stack", 76],
+  ["node", 93],
+  ["confirm dead", 95],
+  ["remove node", 97],
+  ["deploy twice", 100],
+] as const;
+
+export const COMMAND_NAMES = [
+  "nothing",
+  "sites",
+  "resources",
+  "placement",
+  "deploy",
+  ...DICE.map(([name]) => name),
+] as const;
+export type CommandName = (typeof COMMAND_NAMES)[number];
 
 export class Operator {
   readonly #cluster: Cluster;
@@ -44,37 +71,44 @@ export class Operator {
     this.#engines = engines;
   }
 
-  /** Performs one random action. */
-  act(): void {
+  /** Performs one random action, or one of `commands`. */
+  act(commands?: readonly CommandName[]): void {
     const chance = this.#chance;
-    if (this.#cluster.sites !== undefined && chance.happens(0.35)) return this.#changeSites();
-    if (this.#stacks.size > 0 && chance.happens(0.15)) return this.#changePlacement();
+    if (commands !== undefined) return this.#perform(chance.pick(commands) ?? "nothing");
+    if (this.#cluster.sites !== undefined && chance.happens(0.35)) return this.#perform("sites");
+    if (this.#stacks.size > 0 && chance.happens(0.15))
+      return this.#perform(chance.happens(0.3) ? "resources" : "placement");
     const dice = chance.below(100);
-    if (this.#stacks.size === 0 || (dice < 12 && this.#stacks.size < MAX_STACKS)) this.deployNew();
-    else if (dice < 30) this.#changeImage();
-    else if (dice < 38) this.#onJob();
-    else if (dice < 48) this.#onService((service) => scaleService({ ref: service.id, replicas: chance.below(6) }));
-    else if (dice < 54) this.#onService((service) => updateService({ ref: service.id, patch: { force: true } }));
-    else if (dice < 58) this.#onService((service) => rollbackService({ ref: service.id }));
-    else if (dice < 66) this.#onRollout();
-    else if (dice < 70) this.#changePolicy();
-    else if (dice < 74) this.#dropService();
-    else if (dice < 76) this.#dropStack();
-    else if (dice < 93) this.#onNode();
-    else if (dice < 95) this.#confirmDead();
-    else if (dice < 97) this.#removeNode();
-    else this.#deployTwice();
+    const isDeploying = this.#stacks.size === 0 || (dice < 12 && this.#stacks.size < MAX_STACKS);
+    this.#perform(isDeploying ? "deploy" : (DICE.find(([, below]) => dice < below)?.[0] ?? "nothing"));
   }
 
-  #changeSites(): void {
-    const act = randomSiteAction(this.#cluster, this.#chance);
-    if (act !== undefined) void this.run(act.what, act.command);
+  #perform(name: CommandName): void {
+    const commands: Record<CommandName, () => void> = {
+      nothing: () => {},
+      sites: () => this.#runAction(randomSiteAction(this.#cluster, this.#chance)),
+      resources: () => this.#redeployWith((stack) => withRandomResources(stack, this.#chance)),
+      placement: () => this.#runAction(randomPlacementAction(this.#cluster, this.#chance)),
+      deploy: () => (this.#stacks.size < MAX_STACKS ? this.deployNew() : this.#dropStack()),
+      image: () => this.#changeImage(),
+      job: () => this.#onJob(),
+      scale: () => this.#onService(({ id }) => scaleService({ ref: id, replicas: this.#chance.below(6) })),
+      force: () => this.#onService(({ id }) => updateService({ ref: id, patch: { force: true } })),
+      rollback: () => this.#onService(({ id }) => rollbackService({ ref: id })),
+      rollout: () => this.#runAction(randomRolloutRequest(this.#chance, this.#cluster.state)),
+      policy: () => this.#changePolicy(),
+      "drop service": () => this.#dropService(),
+      "drop stack": () => this.#dropStack(),
+      node: () => this.#onNode(),
+      "confirm dead": () => this.#confirmDead(),
+      "remove node": () => this.#removeNode(),
+      "deploy twice": () => this.#deployTwice(),
+    };
+    commands[name]();
   }
 
-  #changePlacement(): void {
-    if (this.#chance.happens(0.3)) return this.#redeployWith((stack) => withRandomResources(stack, this.#chance));
-    const act = randomPlacementAction(this.#cluster, this.#chance);
-    if (act !== undefined) void this.run(act.what, act.command);
+  #runAction(action: UserAction | undefined): void {
+    if (action !== undefined) void this.run(action.what, action.command);
   }
 
   /** Gives some nodes GPUs at the start. */
@@ -193,11 +227,6 @@ export class Operator {
   #onService(make: (service: Service) => Command<unknown>): void {
     const service = this.#chance.pick([...this.#cluster.state.service.values()]);
     if (service !== undefined) void this.run(`change ${service.name}`, make(service));
-  }
-
-  #onRollout(): void {
-    const wish = randomRolloutRequest(this.#chance, this.#cluster.state);
-    if (wish !== undefined) void this.run(wish.what, wish.command);
   }
 
   #onNode(): void {

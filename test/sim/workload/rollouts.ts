@@ -31,7 +31,7 @@ export function randomDeadline(chance: SeededRandom): { readonly progressDeadlin
   return { progressDeadlineMs: chance.oneOf(45_000, 90_000, 120_000) };
 }
 
-function randomStrategy(chance: SeededRandom): UpdateStrategy {
+export function randomStrategy(chance: SeededRandom): UpdateStrategy {
   const holdMs = chance.oneOf(undefined, 0, 5_000, 20_000);
   const hold = holdMs === undefined ? {} : { holdMs };
   if (chance.happens(0.5)) return { kind: "blue-green", keepMs: chance.oneOf(0, 10_000, 40_000), ...hold };

@@ -11,13 +11,17 @@ import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { withRandomSites } from "../sites/site-workload.ts";
 import type { Simulation } from "../world/simulation.ts";
 import { withRandomDependencies } from "./placement-actions.ts";
-import { randomDeadline, randomPolicyOptions } from "./rollouts.ts";
+import { randomDeadline, randomPolicyOptions, randomStrategy } from "./rollouts.ts";
 
 export type ImageBehaviour = "good" | "slow" | "stubborn" | "exits" | "sick" | "missing";
 
 /** The image behaviours for runs without broken images, and for all other runs. */
 const GOOD_BEHAVIOURS: readonly ImageBehaviour[] = ["good", "good", "slow", "stubborn"];
 const ALL_BEHAVIOURS: readonly ImageBehaviour[] = [...GOOD_BEHAVIOURS, "good", "good", "exits", "sick", "missing"];
+
+/** A run can give all its services one of these traits, of which each is rare otherwise. */
+export const SERVICE_TRAITS = ["lease", "volume", "trial", "many replicas", "rollback"] as const;
+export type ServiceTrait = (typeof SERVICE_TRAITS)[number];
 
 /** Whether the program in an image works, according to the image name. */
 export function isWorkingImage(image: string): boolean {
@@ -30,13 +34,15 @@ export class ServiceGenerator {
   readonly #areBadImagesMade: boolean;
   #images = 0;
   readonly #jobCount: number | undefined;
+  readonly #trait: ServiceTrait | undefined;
 
   /** `jobs` is the number of jobs per stack. If undefined, each stack gets zero to two. */
-  constructor(simulation: Simulation, areBadImagesMade: boolean, jobs?: number) {
+  constructor(simulation: Simulation, areBadImagesMade: boolean, jobs?: number, trait?: ServiceTrait) {
     this.#jobCount = jobs;
+    this.#trait = trait;
     this.#simulation = simulation;
     this.#chance = simulation.chance.fork("services");
-    this.#areBadImagesMade = areBadImagesMade;
+    this.#areBadImagesMade = trait === undefined ? areBadImagesMade : trait === "rollback";
   }
 
   /** Registers a new image and returns its name, which encodes how its program behaves. */
@@ -80,7 +86,7 @@ export class ServiceGenerator {
 
   stack(name: string): StackSpec {
     const count = 1 + this.#chance.below(3);
-    const services = Array.from({ length: count }, (_, at) => this.service(name, `s${at + 1}`));
+    const services = Array.from({ length: count }, (_, at) => this.#withTrait(this.service(name, `s${at + 1}`)));
     const specs = [...withRandomDependencies(services, this.#chance), ...this.#jobs(name)];
     const hasSites = this.#simulation.hosts.some(({ plan }) => plan.site !== undefined);
     return stackOf(name, hasSites ? specs.map((spec) => withRandomSites(spec, this.#chance)) : specs);
@@ -113,6 +119,39 @@ export class ServiceGenerator {
       rollback: { ...this.#policy(false), ...randomDeadline(chance) },
       ...(replaceAfterMs === undefined ? {} : { replaceAfterMs }),
     };
+  }
+
+  #withTrait(spec: ServiceSpec): ServiceSpec {
+    if (this.#trait === undefined) return spec;
+    const chance = this.#chance;
+    const { container, resources } = template({ image: spec.template.container.image });
+    const { leaseMs: _lease, ...rest } = spec.template;
+    const { stopGraceMs } = rest.container;
+    const { strategy: _strategy, ...update } = spec.update;
+    const plain: ServiceSpec = {
+      ...spec,
+      mode: { kind: "replicated", replicas: this.#trait === "many replicas" ? 4 : chance.oneOf(1, 2, 3) },
+      template: { ...rest, container: { ...container, stopGraceMs }, resources, ports: [], onLeaseLost: "keep" },
+      update,
+    };
+    switch (this.#trait) {
+      case "many replicas":
+        return plain;
+      case "lease":
+        return { ...plain, template: { ...plain.template, onLeaseLost: "stop", leaseMs: 20_000 } };
+      case "volume": {
+        const { mounts } = template({ volume: `${spec.name}_data` }).container;
+        return { ...plain, template: { ...plain.template, container: { ...container, stopGraceMs, mounts } } };
+      }
+      case "trial":
+        return { ...plain, update: { ...update, strategy: randomStrategy(chance) } };
+      case "rollback":
+        return {
+          ...plain,
+          update: { ...update, failureAction: "rollback" },
+          rollback: { ...spec.rollback, failureAction: "rollback" },
+        };
+    }
   }
 
   /** Randomly marks a template as one that must never run twice. */
