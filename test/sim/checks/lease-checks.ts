@@ -184,7 +184,9 @@ export class LeaseChecks extends BaseObserver {
     if (now.desired !== "running" && now.stopCause !== "lease_expired") return;
     // A task that was stopped earlier was already checked then.
     if (before.desired === "running") this.#checkFailoverDelay(coordinating, task, before.nodeId);
-    if (before.desired === "running") this.#checkDataAvailable(coordinating, before, task);
+    // A task whose lease has expired is over in any case, so its replacement may be created and wait for the data.
+    if (before.desired === "running" && (now.desired === "running" || task.nodeId !== undefined))
+      this.#checkDataAvailable(coordinating, before, task);
     // The coordinator still counts a node that was removed since its last presence check.
     const judged = coordinating.coordinator.worldOf(state).presence.keys();
     const counted = [...judged].filter(
