@@ -61,21 +61,23 @@ function searchesFor(mutant: Mutant): readonly Search[] {
 
 /** The test must pass without the mutant, or its failure would prove nothing. */
 async function runUnitTest(name: string, { file, title }: NonNullable<Mutant["test"]>): Promise<Verdict> {
-  const fails = async (config: string): Promise<boolean> => {
+  const resultWith = async (config: string): Promise<string | undefined> => {
     const argv = ["run", file, "-t", title, "--config", config, "--reporter", "dot"];
     const child = Bun.spawn([process.execPath, "--bun", "node_modules/.bin/vitest", ...argv], {
       cwd: ROOT,
       env: { ...process.env, SIM_MUTANT: name, NO_COLOR: "1" },
       stderr: "ignore",
+      // vitest cannot end a test that is in an endless loop.
+      timeout: HANG_SECONDS * 1_000,
+      killSignal: "SIGKILL",
     });
-    const result = /^ +Tests +\d+ (failed|passed)/m.exec(await child.stdout.text())?.[1];
-    if (result === undefined) throw new Error(`${name}: no test of ${file} has run`);
-    return result === "failed";
+    return /^ +Tests +\d+ (failed|passed)/m.exec(await child.stdout.text())?.[1];
   };
-  if (await fails("vitest.config.ts"))
-    return { kind: "error", message: `${file} fails without the mutant; it may need root` };
-  const isCaught = await fails("test/config/mutant.ts");
-  return { kind: isCaught ? "caught" : "survived", message: `${file} ${isCaught ? "fails" : "passes"}: ${title}` };
+  if ((await resultWith("vitest.config.ts")) !== "passed")
+    return { kind: "error", message: `${file} does not pass without the mutant; it may need root` };
+  const result = await resultWith("test/config/mutant.ts");
+  if (result === undefined) return { kind: "error", message: `${file} hung or crashed: ${title}` };
+  return { kind: result === "failed" ? "caught" : "survived", message: `${file} ${result}: ${title}` };
 }
 
 /** Returns the flags that select the simulation which runs the mutant's code. */
