@@ -278,7 +278,7 @@ const PLANS: readonly Mutant[] = [
   },
   {
     name: "a task prepared for an abandoned update is not removed",
-    invariant: "L1",
+    invariant: "S12",
     in: "obsoleteReason",
     find: "if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;",
     replace: "",
@@ -332,7 +332,7 @@ const PLANS: readonly Mutant[] = [
   },
   {
     name: "a task that must move waits for an unhealthy replacement although a newer one is healthy",
-    invariant: "L5",
+    invariant: "L1",
     in: "resolveDuplicates",
     find: "preferredTask !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;",
     replace:

@@ -17,7 +17,7 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
     in: "planTaskSets",
     find: "if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
     replace:
-      "if (healthyOrCompletedSlots(taskSets.newSlots).some((one) => one.slot === slot.slot && one.boundNodeId === slot.boundNodeId))\n      for (const task of slot.active) builder.stopGracefully(task, `updated to version ${snapshot.service.version}`);\n    else if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
+      'if (healthyOrCompletedSlots(taskSets.newSlots).some((one) => one.slot === slot.slot && one.boundNodeId === slot.boundNodeId))\n      for (const task of slot.active) builder.stopGracefully(task, `updated to version ${snapshot.service.version}`, "update");\n    else if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);',
     services: "trial",
     commands: ["image", "nothing"],
   },

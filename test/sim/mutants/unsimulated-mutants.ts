@@ -104,8 +104,8 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   {
     name: "the removal of a stack deletes the replaced data of an external volume",
     in: "withoutOldDataOfKeptVolumes",
-    find: "volume.external ?",
-    replace: "false ?",
+    find: "volumes.filter(goesWithOriginal)",
+    replace: "volumes",
     test: { file: REPLACED_DATA, title: "survives each removal of the stack" },
   },
   {
