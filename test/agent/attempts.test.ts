@@ -297,4 +297,14 @@ describe("a wall clock that is set back by an hour", () => {
     const looks = world.engine.calls.filter((call) => call.startsWith("inspectVolume")).length;
     expect(looks).toBeLessThan(20);
   });
+
+  test("an attempt that began before the wall clock was set back counts as begun now", async () => {
+    const world = await new AgentWorld([]).start();
+    world.engine.registryImages.add(IMAGE);
+    world.engine.duringPull = async () => world.clock.stepWall(-3_600_000);
+    await world.assign(taskAssignmentOf(1));
+    await world.clock.advance(2_000);
+    expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
+    expect(world.core.runs.all.get(taskId(1))?.attemptAtMs).toBeLessThanOrEqual(world.clock.nowMs());
+  });
 });

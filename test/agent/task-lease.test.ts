@@ -8,6 +8,7 @@ import {
   initialLease,
   applyRenewal,
 } from "../../workers/agent/session/lease-store.ts";
+import { leaseWaitReason } from "../../workers/agent/plan/plan-lease.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const LEASE_MS = 20_000;
@@ -78,6 +79,13 @@ describe("the task lease", () => {
     confirm(world);
     await world.clock.advance(2_000);
     expect(world.engine.running).toHaveLength(1);
+  });
+
+  test("a task whose lease has run out may not start, even if the watchdog works", async () => {
+    const { watchdog } = await started();
+    const task = taskAssignmentOf(1, { leaseMs: LEASE_MS });
+    expect(leaseWaitReason({ watchdog, leaseLeftMs: () => LEASE_MS }, task)).toBeUndefined();
+    expect(leaseWaitReason({ watchdog, leaseLeftMs: () => 0 }, task)).toMatch(/^waits for its lease/);
   });
 
   test("a task lease keeps only its remaining time after an agent restart", async () => {
