@@ -88,13 +88,10 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a task is started without a lease",
-    invariant: "S3",
     in: "leaseWaitReason",
     find: "if (input.leaseLeftMs(leaseMs) <= START_MARGIN_MS)",
     replace: "if (leaseMs === 0)",
-    faults: ["node isolated for a whole lease", "agent killed", "watchdog killed"],
-    services: "lease",
-    commands: ["nothing"],
+    test: { file: "test/agent/task-lease.test.ts", title: "may not start, even if the watchdog works" },
   },
   {
     name: "a replacement is placed before the end of its predecessor is committed",

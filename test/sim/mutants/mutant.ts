@@ -8,7 +8,7 @@ import type { ServiceTrait } from "../workload/services.ts";
 type Catcher =
   /** The invariant that must fail. The failure of another one does not count. */
   | { readonly invariant: string; readonly test?: never }
-  /** The simulator does not run the code. A test in this file, with these words in its title, must fail instead. */
+  /** The simulator does not run the code, or does not find the bug. A test in this file, with these words in its title, must fail instead. */
   | { readonly test: { readonly file: string; readonly title: string } };
 
 export type Mutant = Catcher & {

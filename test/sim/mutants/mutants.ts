@@ -115,13 +115,10 @@ const TRUST: readonly Mutant[] = [
   },
   {
     name: "the assignments of two sessions are written concurrently",
-    invariant: "S5",
     in: "AssignmentStore.receive",
     find: "this.#queue.run(() => this.#receive(delta));",
     replace: "this.#receive(delta);",
-    faults: ["agent's disk slow", "coordinator killed", "coordinator stopped"],
-    commands: ["image", "scale"],
-    services: "many replicas",
+    test: { file: "test/agent/session-order.test.ts", title: "when two coordinator sessions overlap" },
   },
   {
     name: "an agent accepts any epoch chain",
@@ -262,12 +259,13 @@ const PLANS: readonly Mutant[] = [
   },
   {
     name: "an immediately reverted change starts a second writer",
-    invariant: "S12",
     in: "replaceTask",
     find: ": reasonToWait(view, slot.terminating, version.spec.template)",
     replace: ": undefined",
-    services: "volume",
-    commands: ["image", "deploy twice", "rollback"],
+    test: {
+      file: "test/core/plan/rollout/stop-first.test.ts",
+      title: "reverting an update while the old task is still stopping",
+    },
   },
   {
     name: "a prepared task starts before the old one has stopped",
@@ -414,17 +412,13 @@ const AGENTS: readonly Mutant[] = [
   },
   {
     name: "a volume is inspected endlessly after the clock was set back",
-    invariant: "L1",
     in: "planCreate",
     find: "run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;",
     replace: "run;",
-    faults: ["wall clock stepped", "network rules fail"],
-    services: "volume",
-    commands: ["image", "nothing"],
+    test: { file: "test/agent/attempts.test.ts", title: "counts as begun now" },
   },
 ];
 
-/** The mutant that takes longest to catch is near the start, so that other workers can run the rest meanwhile. */
 export const MUTANTS: readonly Mutant[] = [
   ...AGENTS,
   ...LEASES,

@@ -53,11 +53,10 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a starting coordinator ignores a former, longer lease",
-    invariant: "S4",
     in: "initialLease",
     find: "const durationMs = longestLeaseMsOf(node);",
     replace: "const durationMs = leaseMsOf(node);",
-    faults: ["site cut off", "coordinator killed"],
+    test: { file: "test/core/lease/edge-leases.test.ts", title: "lets the longest one run out" },
   },
   {
     name: "silent edge nodes suspend failover",

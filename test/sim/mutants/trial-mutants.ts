@@ -75,11 +75,9 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a rollout that makes no progress never ends",
-    invariant: "L2",
     in: "isProgressDeadlineExceeded",
     find: "if (rollout.fromVersion === undefined) return false;",
     replace: "if (rollout.toVersion > 0) return false;",
-    services: "rollback",
-    commands: ["image", "resources"],
+    test: { file: "test/core/plan/rollout/progress.test.ts", title: "exceeds its progress deadline pauses" },
   },
 ];
