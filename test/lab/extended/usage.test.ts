@@ -78,7 +78,7 @@ test("davit top shows the CPU and memory that tasks really use, and sums them pe
 });
 
 test("downloads through the ingress count towards the network traffic of the task and its node, and towards the service's request count", async () => {
-  await waitUntil("the route works", 60_000, async () => (await download("/large").catch(() => 0)) === MIB);
+  expect(await download("/large")).toBe(MIB);
   const sentMib = async (start: string): Promise<number> => {
     const lines = (await cluster.coordinator.text("/v1/metrics")).split("\n");
     return Number(lines.find((line) => line.startsWith(start))?.split(" ")[1]) / MIB;
