@@ -4,7 +4,7 @@ name: postgres
 x-member: &member
   replicas: 3
   placement: { max_replicas_per_node: 1 }
-  # The delay gives a new leader the time to choose its synchronous replica.
+  # The delay gives a new leader the time to add its replicas to the quorum.
   update_config: { order: stop-first, parallelism: 1, delay: 10s, failure_action: pause }
   rollback_config: { order: stop-first, parallelism: 1, delay: 10s }
 

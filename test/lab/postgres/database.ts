@@ -17,11 +17,11 @@ export const WAIT_MS = 240_000;
 type Status = {
   readonly role: string;
   readonly replication_state?: string;
-  readonly sync_standby?: boolean;
+  readonly quorum_standby?: boolean;
   readonly patroni: { readonly name: string };
 };
 /** The members' hosts. */
-export type Roles = { readonly leader: string; readonly synchronous: string; readonly other: string };
+export type Roles = { readonly leader: string; readonly replica: string; readonly other: string };
 
 export class Database {
   readonly cluster: PairCluster;
@@ -62,11 +62,11 @@ export class Database {
 
   async #roles(): Promise<Roles> {
     const all = await Promise.all(this.hosts.map(async (host) => ({ host, ...(await this.statusOf(host)) })));
-    const replicas = all.filter((member) => member.replication_state === "streaming");
+    const replicas = all.filter((member) => member.replication_state === "streaming" && member.quorum_standby === true);
     return {
       leader: all.find(({ role }) => role === "primary")?.host ?? "",
-      synchronous: replicas.find((member) => member.sync_standby === true)?.host ?? "",
-      other: replicas.find((member) => member.sync_standby !== true)?.host ?? "",
+      replica: replicas[0]?.host ?? "",
+      other: replicas[1]?.host ?? "",
     };
   }
 
@@ -82,16 +82,12 @@ export class Database {
     return roles;
   }
 
-  /** Moves the leader to this host. Patroni hands over only to the synchronous replica. */
+  /** Moves the leader to this host. */
   async leadFrom(host: string): Promise<void> {
-    const nameOf = async (member: string): Promise<string | undefined> => (await this.statusOf(member))?.patroni.name;
-    await waitUntil(`${host} leads`, WAIT_MS, async () => {
-      const { leader, synchronous } = await this.untilComplete();
-      if (leader === host) return true;
-      const action = synchronous === host ? "switchover --candidate" : "restart postgres";
-      await this.davit(`exec pg patronictl ${action} ${await nameOf(synchronous)} --force`);
-      return false;
-    });
+    if ((await this.untilComplete()).leader === host) return;
+    const name = (await this.statusOf(host))?.patroni.name;
+    await this.davit(`exec pg patronictl switchover --candidate ${name} --force`);
+    await waitUntil(`${host} leads`, WAIT_MS, async () => (await this.untilComplete()).leader === host);
   }
 }
 

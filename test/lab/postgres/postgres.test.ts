@@ -44,10 +44,15 @@ function write(host: string, target: "db" | "member" = "db"): Promise<Writer> {
   return new Writer(database, host, target).start();
 }
 
-function untilLeads(...hosts: readonly string[]): Promise<number> {
-  return waitUntil(`${hosts.join(" or ")} leads`, WAIT_MS, async () =>
-    (await Promise.all(hosts.map((host) => database.statusOf(host)))).some((status) => status?.role === "primary"),
-  );
+/** Waits until one of these hosts leads, and returns it. */
+async function untilLeads(...hosts: readonly string[]): Promise<string> {
+  let leader = "";
+  await waitUntil(`${hosts.join(" or ")} leads`, WAIT_MS, async () => {
+    const statuses = await Promise.all(hosts.map((host) => database.statusOf(host)));
+    leader = hosts.find((_, at) => statuses[at]?.role === "primary") ?? "";
+    return leader !== "";
+  });
+  return leader;
 }
 
 async function taskOn(host: string, service: string) {
@@ -76,25 +81,22 @@ test("a new database has checksums, takes the application's writes and passes it
   process.stdout.write(`${await database.davit("stats")}\n`);
 });
 
-test("when the synchronous replica's host dies, writes continue within 25 s and the check fails", async () => {
+test("when a replica's host dies, writes continue within 25 s and the check fails", async () => {
   const writer = await write(roles.leader);
-  await lab.crash(roles.synchronous);
-  await expectNoLoss(writer, "synchronous replica dies", REPLICA_LOSS_MS);
+  await lab.crash(roles.replica);
+  await expectNoLoss(writer, "replica dies", REPLICA_LOSS_MS);
   await database.cluster.until("a coordinator is the primary", ({ primary }) => lab.isOn(primary ?? ""));
   await expect(database.davit("job run postgres_check")).rejects.toThrow("exit code 1");
   expect(await database.davit("job logs postgres_check")).toContain("Two replicas must stream");
 });
 
-test.each(["leader", "synchronous"] as const)(
-  "a reboot of the %s member's host pauses writes for at most 10 s",
-  async (role) => {
-    const writer = await write(roles.other);
-    await lab.stop(roles[role]);
-    await writer.untilWrites();
-    await powerOn();
-    await expectNoLoss(writer, `reboot of ${role}`, PLANNED_MS);
-  },
-);
+test.each(["leader", "replica"] as const)("a reboot of the %s's host pauses writes for at most 10 s", async (role) => {
+  const writer = await write(roles.other);
+  await lab.stop(roles[role]);
+  await writer.untilWrites();
+  await powerOn();
+  await expectNoLoss(writer, `reboot of ${role}`, PLANNED_MS);
+});
 
 test("a new image replaces all members with pauses of at most 10 s", async () => {
   const writer = await write(roles.other);
@@ -129,18 +131,18 @@ test("when the host of the leader and of davit's primary dies, writes continue w
 });
 
 test.each(["cut off", "paused"])("a leader that is %s acknowledges no write after its successor has", async (kind) => {
-  const { leader, synchronous, other } = roles;
+  const { leader, replica, other } = roles;
   const [writer, direct] = [await write(other), await write(leader, "member")];
   const fault = { kind: "host paused", host: leader, peer: other, roles: [], delayMs: 0 } as const;
   await (kind === "paused" ? FAULT_STEPS[fault.kind].begin(lab, fault) : lab.cut(leader));
-  await untilLeads(synchronous);
+  const successor = await untilLeads(replica, other);
   const promotedMs = performance.now();
   await expectNoLoss(writer, `leader is ${kind}`, FAILOVER_MS);
   await (kind === "paused" ? FAULT_STEPS[fault.kind].end?.(lab, fault) : lab.heal());
-  expect((await database.untilComplete()).leader).toBe(synchronous);
+  expect((await database.untilComplete()).leader).toBe(successor);
   await direct.stop();
   expect(direct.commits.filter(({ endMs }) => endMs > promotedMs)).toEqual([]);
-  expect(await direct.lostRows(lab.ip(synchronous))).toEqual([]);
+  expect(await direct.lostRows(lab.ip(successor))).toEqual([]);
   await expectNoLoss(writer, "after its return", FAILOVER_MS);
 });
 
@@ -156,11 +158,11 @@ test("without etcd the leader keeps taking writes", async () => {
 });
 
 test("while two hosts are dead nothing is acknowledged or restarted, and their return heals it", async () => {
-  const { leader, synchronous, other } = roles;
+  const { leader, replica, other } = roles;
   const writer = await write(leader, "member");
   const containers = () => Promise.all(["pg", "etcd"].map((service) => database.stack.containers(service, [leader])));
   const before = await containers();
-  await lab.crash(synchronous, other);
+  await lab.crash(replica, other);
   const crashedMs = performance.now();
   await waitUntil(
     "the outage is over",
@@ -232,32 +234,47 @@ test("patronictl reinit copies a replica anew", async () => {
 test.each(POWER_CUTS)(
   "power cut %i of the leader's host loses no row, and the leader returns as a replica",
   async (cut) => {
-    const { leader, synchronous, other } = roles;
+    const { leader, other } = roles;
     const writer = await write(other);
     await lab.crash(leader);
     // The rows are counted while the host is off, because a lab host keeps what it had not flushed.
     await expectNoLoss(writer, `power cut ${cut}`, FAILOVER_MS);
     await powerOn();
-    expect(roles.leader).toBe(synchronous);
+    expect(roles.leader).not.toBe(leader);
     await writer.stop();
     expect(await writer.lostRows()).toEqual([]);
   },
 );
 
-test.each([true, false])(
+test.each(["replica", "other"] as const)(
+  "when the leader dies while one replica (%s) lacks rows, the one that has them takes over",
+  async (role) => {
+    const { leader, replica, other } = roles;
+    const ahead = role === "replica" ? other : replica;
+    const writer = await write(ahead);
+    await lab.cut(leader, roles[role]);
+    await writer.untilWrites();
+    await lab.crash(leader);
+    await expectNoLoss(writer, "leader dies while a replica lags", FAILOVER_MS);
+    expect(await untilLeads(replica, other)).toBe(ahead);
+  },
+);
+
+test.each(["quorum", "false"])(
   "with synchronous_mode=%s, rows that the leader could not send are lost only if it is off",
-  async (isOn) => {
-    const { leader, synchronous, other } = roles;
-    const setMode = (mode: boolean) =>
-      database.davit(`exec pg patronictl edit-config --force -q -s synchronous_mode=${mode}`);
-    await setMode(isOn);
+  async (mode) => {
+    const isOn = mode === "quorum";
+    const { leader, replica, other } = roles;
+    const setMode = (value: string) =>
+      database.davit(`exec pg patronictl edit-config --force -q -s synchronous_mode=${value}`);
+    await setMode(mode);
     onTestFinished(async () => {
       await lab.heal();
       await lab.start(leader);
       await lab.wait(leader);
       await database.cluster.untilSettled();
       await database.stack.untilHealthy("pg", 3);
-      await setMode(true);
+      await setMode("quorum");
     });
     const names = () => database.davit("exec dump psql -At", { stdin: "SHOW synchronous_standby_names" });
     await waitUntil("the leader has the mode", WAIT_MS, async () => ((await names()) !== "") === isOn);
@@ -267,10 +284,9 @@ test.each([true, false])(
     await waitUntil("the client has tried more rows", WAIT_MS, () => writer.attempts >= count);
     await lab.crash(leader);
     await writer.stop();
-    await untilLeads(synchronous, other);
-    const successor = (await database.statusOf(other))?.role === "primary" ? other : synchronous;
+    const successor = await untilLeads(replica, other);
     const lost = await writer.lostRows(lab.ip(successor));
-    process.stdout.write(`synchronous_mode=${isOn}: ${lost.length} of ${writer.commits.length} rows lost\n`);
+    process.stdout.write(`synchronous_mode=${mode}: ${lost.length} of ${writer.commits.length} rows lost\n`);
     expect(lost.length === 0).toBe(isOn);
   },
 );

@@ -4,7 +4,8 @@ bootstrap:
   post_bootstrap: create-app
   dcs:
     # A commit is on two hosts before it is acknowledged. Without a replica, writes wait.
-    synchronous_mode: true
+    # Either replica may confirm it. So the one that is ahead takes over, and the other can follow it at once.
+    synchronous_mode: quorum
     synchronous_mode_strict: true
     # Without etcd the leader goes on as long as it reaches all members.
     failsafe_mode: true
