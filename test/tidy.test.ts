@@ -227,6 +227,8 @@ describe("style", () => {
     ["a shell script in a template", "src/ssh/planted.ts", `${HEADER}const a = \`set -eu\nrm -f x\`;\n`],
     ["a shell script in a string", "workers/agent/planted.ts", `${HEADER}const a = "cd /\\nls 2>/dev/null";\n`],
     ["a write with flush", "src/cli/planted.ts", `${HEADER}writeFile(path, text, { flush: true });\n`],
+    ["a default protocol version", "src/api/planted.ts", `${HEADER}const a = status?.protocol ?? 1;\n`],
+    ["a comparison of protocol versions", "src/cli/planted.ts", `${HEADER}const a = version.protocol >= 9;\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

@@ -4,10 +4,10 @@
 import { posix } from "node:path";
 import type { UnmountedVolumeView } from "../contract/images.ts";
 import { runningContainersByService } from "../core/facts/running-containers.ts";
+import { nodeSupports } from "../core/model/features.ts";
 import type { Backend } from "./backend.ts";
 import { isPlacedOtherwise } from "../core/facts/host-folders.ts";
 import { tyingImagePaths } from "../core/facts/image-volumes.ts";
-import { FIRST_PROTOCOL_WITH_LOCAL_PATHS } from "../core/protocol/agent-features.ts";
 
 /** Examines one running container of each service. Leaves out services whose node does not answer. */
 export async function unmountedVolumes(backend: Backend, stack: string): Promise<readonly UnmountedVolumeView[]> {
@@ -18,7 +18,7 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
     const inspection = await backend.inspectImage(nodeId, { image, containerId }).catch(() => undefined);
     const { state } = backend.world();
     const service = state.service.get(version.serviceId);
-    const isKept = (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_LOCAL_PATHS;
+    const isKept = nodeSupports(state, nodeId, "localPaths");
     const mayTie = service !== undefined && state.node.size > 1 && !isPlacedOtherwise(state, version.spec.template);
     const tiesService = (path: string): boolean =>
       mayTie && tyingImagePaths({ ...version.spec, mode: service.mode }, [path]).length > 0;

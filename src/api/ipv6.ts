@@ -2,9 +2,8 @@
 
 import type * as contract from "../contract/ipv6.ts";
 import { setIpv6 } from "../core/commands/ipv6.ts";
-import { clusterOf, nodeNamesBelowProtocol } from "../core/facts/nodes.ts";
+import { clusterOf, nodeNamesWithout } from "../core/facts/nodes.ts";
 import type { State } from "../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_IPV6 } from "../core/protocol/agent-features.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 
@@ -21,6 +20,6 @@ export function ipv6Handlers(deps: ApiDependencies): Handlers<typeof contract> {
 function ipv6View(state: State): contract.Ipv6View {
   return {
     enabled: clusterOf(state).ipv6 === true,
-    olderNodes: nodeNamesBelowProtocol(state, FIRST_PROTOCOL_WITH_IPV6),
+    olderNodes: nodeNamesWithout(state, "ipv6"),
   };
 }

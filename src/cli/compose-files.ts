@@ -14,6 +14,7 @@ import type { Variables } from "../compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "../compose/tree/node.ts";
 import type { LocalProject } from "../core/facts/stack-projects.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { supports } from "../core/model/features.ts";
 import { START_AUTO } from "../core/model/function-files.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import type { PackedFolder } from "../core/model/stored-folder.ts";
@@ -24,7 +25,6 @@ import { type CliContext, printInfo } from "./context.ts";
 import type { BundleResult } from "./function/bundle.ts";
 import { type DeployedForms, findDeployedForms, loadInDeployedForms } from "./function/compose-form.ts";
 import { identifyProject } from "./project/identity.ts";
-import { FIRST_PROTOCOL_WITH_LOCAL_PATHS } from "../core/protocol/agent-features.ts";
 
 export const COMPOSE_FLAGS = {
   file: {
@@ -252,7 +252,7 @@ export function createVolumeFinder(context: CliContext, replacesTasks = false): 
     const volumes = (await client("GET /v1/volumes")).filter(({ stack }) => stack === name);
     const hasVolume: DeployedPaths["hasVolume"] = (folder, declaredName) =>
       volumes.some((volume) => volume.folder === folder || volume.name === declaredName);
-    if ((await client("GET /v1/version")).protocol < FIRST_PROTOCOL_WITH_LOCAL_PATHS) return { hasVolume };
+    if (!supports(await client("GET /v1/version"), "localPaths")) return { hasVolume };
     const paths = await client("GET /v1/stacks/{name}/local-paths", { name });
     return { hasVolume, paths: replacesTasks ? { ...paths, copies: [] } : paths };
   };

@@ -3,9 +3,9 @@
 
 import { clusterOf } from "../core/facts/nodes.ts";
 import { gatewaysOf, leaseMsOf } from "../core/facts/sites.ts";
+import { nodeSupports } from "../core/model/features.ts";
 import { parseCidr } from "../core/model/ip-address.ts";
 import { meshAddress } from "../core/model/subnets.ts";
-import { hasVolumeOperations } from "../core/protocol/volume-operations.ts";
 import type { EdgeRoute } from "../ssh/gateway-links.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { Node } from "../core/model/records.ts";
@@ -227,7 +227,7 @@ function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: Ag
   return {
     clusterId: clusterOf(queue.state).id,
     shell: (node) => createAgentShell(agents, node),
-    supportsVolumeOperations: ({ id }) => hasVolumeOperations(queue.state, id),
+    supportsVolumeOperations: ({ id }) => nodeSupports(queue.state, id, "volumeOperations"),
     stream,
     pipe: createNodePipe({ ...pipeInput, stream }),
     operations: createVolumeOperations(agents),

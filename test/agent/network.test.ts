@@ -2,10 +2,10 @@
 // a container starts. The agent and the coordinator's session are real, and the network controllers are fakes.
 
 import { beforeAll, describe, expect, test } from "vitest";
+import { FIRST_PROTOCOL } from "../../src/core/model/features.ts";
 import type { EpochHistory } from "../../src/core/model/lease.ts";
 import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
-import { FIRST_PROTOCOL_WITH_PACKED_ROUTES } from "../../src/core/protocol/agent-features.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import type { NetworkController, NetworkView } from "../../src/ports/node-network.ts";
 import type { PeerLinks } from "../../src/ports/peer-links.ts";
@@ -327,8 +327,8 @@ describe("routes on a node", () => {
 
 describe("the transfer of routes", () => {
   test.each([
-    [FIRST_PROTOCOL_WITH_PACKED_ROUTES - 1, false],
-    [FIRST_PROTOCOL_WITH_PACKED_ROUTES, true],
+    [FIRST_PROTOCOL.packedRoutes - 1, false],
+    [FIRST_PROTOCOL.packedRoutes, true],
   ])("an agent with protocol %i gets the coordinator's routes, packed: %s", async (protocol, isPacked) => {
     const { world, side } = await startAgent([new RecordingController("firewall")], undefined, protocol);
     const { link, session } = await connect(world, side);

@@ -2,6 +2,7 @@
 // their assignments one step at a time. All decisions come from the real planner.
 
 import { expect } from "vitest";
+import { FIRST_PROTOCOL } from "../../src/core/model/features.ts";
 import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
 import type {
   Availability,
@@ -39,7 +40,6 @@ import { plan } from "../../src/core/plan/plan.ts";
 import { stepToChanges, type Step } from "../../src/core/plan/step.ts";
 import { describeStep } from "../../src/core/plan/describe-step.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../src/core/protocol/agent-features.ts";
 import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { advanceTask } from "./model-agents.ts";
 
@@ -221,7 +221,7 @@ export class WorldModel {
   }
 
   /** Gives the node an old agent, by default one that cannot prepare tasks. */
-  useOldAgent(id: NodeId, protocol = FIRST_PROTOCOL_WITH_PREPARATION - 1): void {
+  useOldAgent(id: NodeId, protocol = FIRST_PROTOCOL.preparation - 1): void {
     const status = this.state.nodeStatus.get(id);
     if (status !== undefined) this.state.nodeStatus.set(id, { ...status, protocol });
   }

@@ -273,7 +273,7 @@ test.each([
   truncateSync(join(cwd, "film"), mib * 2 ** 20);
   const { stack } = await loadFunction(new Harness({ cwd }).context(), { name: "shop", path: cwd, flags: {} });
   const lacks = (protocol: number) =>
-    stack.services.some(({ template }) => findUnsupportedFeature(protocol, template) !== undefined);
+    stack.services.some(({ template }) => findUnsupportedFeature({ protocol }, template) !== undefined);
   expect([lacks(8), lacks(9)]).toEqual([isLarge, false]);
 });
 

@@ -40,7 +40,7 @@ test("a folder's Wrangler file gives variables and a schedule, flags take preced
   const [service, job] = (await load(worker(WRANGLER), ".")).services;
   expect(service?.template.container.env["WORD"]).toBe("hello");
   expect(job?.job?.schedule?.cron).toBe("*/5 * * * *");
-  expect(service && findUnsupportedFeature(4, service.template)).toContain("Wrangler");
+  expect(service && findUnsupportedFeature({ protocol: 4 }, service.template)).toContain("Wrangler");
   const flags = { secret: ["WORD=word"], schedule: "@daily" };
   const [changed, changedJob] = (await load(worker(WRANGLER), ".", flags)).services;
   expect(changed?.template.container.env["WORD"]).toBeUndefined();

@@ -46,6 +46,11 @@ function isTidyItself(path: string): boolean {
   return path === "test/tidy.test.ts" || path.startsWith("test/tidy/");
 }
 
+/** Matches the product's source, apart from the file that has the shared function. */
+function sourceExcept(file: string): (path: string) => boolean {
+  return (path) => isCode(path) && /^(src|workers)\//.test(path) && path !== file;
+}
+
 const LATER = /\b(TODO|FIXME|XXX)\b/;
 
 /** Metaphors that once were names. docs/internals.md lists the terms to use. */
@@ -134,6 +139,11 @@ export const RULES: readonly Rule[] = [
   ),
   never("syncs files itself, because Bun ignores a failed `flush`", /\bflush: true\b/, (path) =>
     /^(src|workers)\//.test(path),
+  ),
+  never(
+    "asks `supports` instead of comparing protocol versions",
+    /[pP]rotocol (\?\?|=) 1\b|[pP]rotocol\)? [<>]=? (?!HANDSHAKE_VERSION|b\.protocol)|\bFIRST_PROTOCOL/,
+    sourceExcept("src/core/model/features.ts"),
   ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(

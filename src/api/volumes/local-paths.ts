@@ -7,11 +7,11 @@ import { resolveDataSource } from "../../core/commands/volumes/volume-transfers.
 import { confinedPatternsOf } from "../../core/facts/confined-stacks.ts";
 import { specOf } from "../../core/facts/current-version.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import { decodeFolder } from "../../core/model/folder-contents.ts";
 import { isStackName } from "../../core/model/stack-name.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_LOCAL_PATHS } from "../../core/protocol/agent-features.ts";
 import { digestOfFiles, listEntries } from "../../core/volumes/folder-changes.ts";
 import { type Handlers, requireStackAccess } from "../bind.ts";
 import type { ApiDependencies } from "../dependencies.ts";
@@ -41,9 +41,9 @@ export function localPathHandlers(
           stack === name && folder?.isFile === true ? folder.path : [],
         ),
         supportsSubpaths: [...state.nodeStatus.values()].every(
-          ({ protocol = 1, engineVersion }) =>
-            protocol >= FIRST_PROTOCOL_WITH_LOCAL_PATHS &&
-            (!isConfined || Number.parseInt(engineVersion) >= FIRST_DOCKER_WITH_SUBPATHS),
+          (status) =>
+            supports(status, "localPaths") &&
+            (!isConfined || Number.parseInt(status.engineVersion) >= FIRST_DOCKER_WITH_SUBPATHS),
         ),
       };
     },

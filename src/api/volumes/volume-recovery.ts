@@ -9,7 +9,7 @@ import { planEmptyStart } from "../../core/commands/volumes/empty-start.ts";
 import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume-replica.ts";
 import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
 import { cancelWaitingDeletions, waitingDeletionsOf } from "../../core/commands/volumes/volume-deletions.ts";
-import { hasVolumeOperations } from "../../core/protocol/volume-operations.ts";
+import { nodeSupports } from "../../core/model/features.ts";
 import { volumesToSwitch } from "../../core/volumes/volume-groups.ts";
 import { importVolume, resolveImportTarget } from "../../core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../core/commands/volumes/volumes.ts";
@@ -84,7 +84,7 @@ function useHandler(
       volumeNamesOnNode: new Set(names).difference(new Set(missing)),
     });
     const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
-    if (hasVolumeOperations(backend.world().state, nodeId)) {
+    if (nodeSupports(backend.world().state, nodeId, "volumeOperations")) {
       // The command's own refusals come first, because they name the service instead of its container.
       backend.dryRun(command);
       await backend.checkOldData(nodeId, originalName ?? name, originalName && name);

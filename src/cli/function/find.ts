@@ -4,9 +4,9 @@
 import type { DavitClient } from "../../client/types.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import { functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
-import { FIRST_PROTOCOL_WITH_FUNCTIONS } from "../../core/protocol/agent-features.ts";
 
 export type FunctionView = {
   /** The name given to `davit function deploy`. For a function from a Compose file, the full service name. */
@@ -43,8 +43,7 @@ export async function listFunctions(client: DavitClient): Promise<readonly Funct
  */
 export async function requireFunctionSupport(client: DavitClient, { name, services }: StackSpec): Promise<void> {
   if (!services.some(({ template }) => isServerlessFunction(template.container))) return;
-  const { protocol } = await client("GET /v1/version");
-  if (protocol >= FIRST_PROTOCOL_WITH_FUNCTIONS) return;
+  if (supports(await client("GET /v1/version"), "functions")) return;
   throw new DavitError("not_supported", `cannot deploy ${name}: the coordinator is too old for functions`, {
     hint: "run davit upgrade",
   });

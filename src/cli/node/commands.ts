@@ -3,6 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { JoiningHostView, NodeView, OpenInvitationView, RemovedNodeView } from "../../contract/nodes.ts";
+import { protocolOf } from "../../core/model/features.ts";
 import { conditionLabels } from "../../core/model/node-conditions.ts";
 import type { VersionView } from "../../contract/system.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -134,10 +135,9 @@ function joiningHostRow({ name = "-", address, startedAt, steps }: JoiningHostVi
  * Describes a version difference between agent and coordinator, as during an upgrade. Returns "" if there is none, or
  * if the node's own message already reports it.
  */
-function describeVersionMismatch(
-  { agentVersion, protocol = 1, needsUpgrade }: NodeView,
-  coordinator: Pick<VersionView, "version" | "protocol">,
-): string {
+function describeVersionMismatch(node: NodeView, coordinator: Pick<VersionView, "version" | "protocol">): string {
+  const { agentVersion, needsUpgrade } = node;
+  const protocol = protocolOf(node);
   const isSameVersion = agentVersion === coordinator.version && protocol === coordinator.protocol;
   if (isSameVersion || agentVersion === "" || needsUpgrade === true) return "";
   const [agentLabel, coordinatorLabel] =

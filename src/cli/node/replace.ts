@@ -4,6 +4,7 @@
 import type { JoinRequest, NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "../../ssh/config/known-hosts.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
@@ -11,9 +12,6 @@ import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { installStandby, readStandby, waitUntilSettled } from "../standby/settle.ts";
 import { findIdleData, namesOf } from "./bound-volumes.ts";
 import { type NewHostKey, newHostKeyOf } from "./host-keys.ts";
-
-/** Older coordinators refuse the field `replaces` of a join. */
-const FIRST_PROTOCOL_WITH_HOST_REPLACEMENT = 9;
 
 export function hasAddress(
   { address }: Pick<NodeView, "address">,
@@ -32,8 +30,8 @@ export async function findReplacedNode(
     .filter(({ presence, edge }) => presence !== "ready" && edge === undefined)
     .find((one) => (request.name === undefined ? hasAddress(one, request) : one.name === request.name));
   if (node === undefined) return undefined;
-  const { protocol } = await (await context.client())("GET /v1/version");
-  return protocol >= FIRST_PROTOCOL_WITH_HOST_REPLACEMENT ? node : undefined;
+  const coordinator = await (await context.client())("GET /v1/version");
+  return supports(coordinator, "hostReplacement") ? node : undefined;
 }
 
 /**

@@ -3,7 +3,7 @@
 import type { DavitClient } from "../../client/types.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseDurationMs } from "../../core/model/duration.ts";
-import { FIRST_PROTOCOL_WITH_PREVIEWS } from "./older-coordinator.ts";
+import { supports } from "../../core/model/features.ts";
 
 const MAX_LIFETIME_MS = 365 * 86_400_000;
 
@@ -31,7 +31,7 @@ export async function lifetimeQuery(
   expiresIn: string | undefined,
 ): Promise<{ readonly expiresIn?: string }> {
   if (expiresIn === undefined) return {};
-  if ((await client("GET /v1/version")).protocol >= FIRST_PROTOCOL_WITH_PREVIEWS) return { expiresIn };
+  if (supports(await client("GET /v1/version"), "previews")) return { expiresIn };
   throw new DavitError("not_supported", "cannot use --expires: the coordinator is too old for previews", {
     hint: "run davit upgrade",
   });

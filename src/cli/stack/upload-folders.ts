@@ -2,11 +2,11 @@
 // such folder in the same way as a pushed image.
 
 import { DavitError } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import { functionHas } from "../../core/model/function-files.ts";
 import { blobsOf, type ImageBlob, totalBytes } from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type PackedFolder, storedFoldersOf } from "../../core/model/stored-folder.ts";
-import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 
@@ -24,7 +24,7 @@ export async function uploadFolders(
   if (references.size === 0 && !containers.some((each) => functionHas(each, "files") || functionHas(each, "data")))
     return;
   const client = await context.client();
-  if ((await client("GET /v1/version")).protocol < FIRST_PROTOCOL_WITH_BLOBS)
+  if (!supports(await client("GET /v1/version"), "blobs"))
     throw new DavitError(
       "not_supported",
       `cannot deploy ${stack.name}: the coordinator is too old for large folders, and for the files and data of functions`,

@@ -8,14 +8,9 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { redirectsOrCompresses } from "../../core/model/ingress.ts";
+import { type Build, supports } from "../../core/model/features.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
-import {
-  FIRST_PROTOCOL_WITH_EDGE_NODES,
-  FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
-  FIRST_PROTOCOL_WITH_LOCAL_PATHS,
-  FIRST_PROTOCOL_WITH_TRUSTED_PROXIES,
-  findUnsupportedFeature,
-} from "../../core/protocol/agent-features.ts";
+import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printTargetCluster, printInfo, printResult } from "../context.ts";
 import { isDetached, poll } from "../poll.ts";
@@ -227,9 +222,9 @@ async function downgradeCluster(
   await throwIfStandbyExists(context);
   const formats = installation.previousFormats;
   const nodes = await listNodesIfReachable(context, installation);
-  checkNoEdgeNodes(nodes, formats.protocol);
-  await checkServicesSupported(context, nodes, formats.protocol);
-  await checkVolumesStaySafe(context, formats.protocol);
+  checkNoEdgeNodes(nodes, formats);
+  await checkServicesSupported(context, nodes, formats);
+  await checkVolumesStaySafe(context, formats);
   // Skip disconnected agents that report no protocol: they already have the previous version.
   const steps = planNodes(nodes).filter(
     ({ method, node }) => method === "agent" || (method === "skip" && node.protocol !== undefined),
@@ -279,8 +274,8 @@ async function hasDifferentBinary(
 }
 
 /** Refuses the downgrade if the older version could not reach a node. */
-function checkNoEdgeNodes(nodes: readonly NodeView[], previousProtocol: number): void {
-  if (previousProtocol >= FIRST_PROTOCOL_WITH_EDGE_NODES) return;
+function checkNoEdgeNodes(nodes: readonly NodeView[], previous: Build): void {
+  if (supports(previous, "edgeNodes")) return;
   const message = "the previous version does not support edge nodes";
   throwIfProblems(
     nodes.flatMap(({ name, edge }) => (edge ? { where: name, message, hint: `run davit node rm ${name} first` } : [])),
@@ -290,7 +285,7 @@ function checkNoEdgeNodes(nodes: readonly NodeView[], previousProtocol: number):
 /** An older ingress would refuse the PROXY protocol, and apply `allow` and `deny` to the balancer's address. */
 async function checkNoTrustedProxies(context: CliContext): Promise<void> {
   const client = await context.client();
-  if ((await client("GET /v1/version")).protocol < FIRST_PROTOCOL_WITH_TRUSTED_PROXIES) return;
+  if (!supports(await client("GET /v1/version"), "trustedProxies")) return;
   if ((await client("GET /v1/ingress/trust")).addresses.length === 0) return;
   throw new DavitError("not_supported", "the previous version cannot trust a load balancer", {
     hint: "run davit ingress trust --none first",
@@ -298,14 +293,10 @@ async function checkNoTrustedProxies(context: CliContext): Promise<void> {
 }
 
 /** Refuses the downgrade if a service uses a feature that the older version does not support. */
-async function checkServicesSupported(
-  context: CliContext,
-  nodes: readonly NodeView[],
-  previousProtocol: number,
-): Promise<void> {
+async function checkServicesSupported(context: CliContext, nodes: readonly NodeView[], previous: Build): Promise<void> {
   if (nodes.length === 0) return;
   const client = await context.client();
-  const hasOlderIngress = previousProtocol < FIRST_PROTOCOL_WITH_TRUSTED_PROXIES;
+  const hasOlderIngress = !supports(previous, "trustedProxies");
   if (hasOlderIngress) await checkNoTrustedProxies(context);
   const services = await Promise.all(
     (await client("GET /v1/services")).map(({ id }) => client("GET /v1/services/{ref}", { ref: id })),
@@ -313,7 +304,7 @@ async function checkServicesSupported(
   throwIfProblems(
     services.flatMap(({ name, spec }) => {
       const unsupportedFeature =
-        findUnsupportedFeature(previousProtocol, spec.template) ??
+        findUnsupportedFeature(previous, spec.template) ??
         (hasOlderIngress && spec.ingress?.some(redirectsOrCompresses) === true
           ? "redirect_from and compress"
           : undefined);
@@ -322,12 +313,12 @@ async function checkServicesSupported(
       return [{ where: name, message, hint: "change or remove the service first" }];
     }),
   );
-  if (previousProtocol < FIRST_PROTOCOL_WITH_LOCAL_PATHS)
+  if (!supports(previous, "localPaths"))
     for (const warning of mountWarnings(services)) printInfo(context, `warning: ${warning}`);
 }
 
-async function checkVolumesStaySafe(context: CliContext, previousProtocol: number): Promise<void> {
-  if (previousProtocol >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) return;
+async function checkVolumesStaySafe(context: CliContext, previous: Build): Promise<void> {
+  if (supports(previous, "volumeOperations")) return;
   const volumes = await (await context.client())("GET /v1/volumes").catch(() => undefined);
   throwIfProblems(findVolumeProblems(volumes ?? []));
   for (const warning of volumeWarnings(volumes)) printInfo(context, `warning: ${warning}`);

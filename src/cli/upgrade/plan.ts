@@ -2,6 +2,7 @@
 
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import type { CoordinatorInstallation, FormatVersions } from "./coordinator-host.ts";
 
@@ -42,7 +43,7 @@ export function planCoordinator(
     };
   if (installation.installedHash === target.sha256) return "restart";
   const { schema, protocol } = installation.installedFormats;
-  if (formats !== undefined && (formats.schema < schema || formats.protocol < protocol))
+  if (formats !== undefined && (formats.schema < schema || !supports(formats, protocol)))
     return {
       where: "coordinator",
       message: `${target.path} is older than the installed davit`,
@@ -65,7 +66,7 @@ export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
     if (node.edge !== undefined) return { node, method: "background" };
     // An agent that is incompatible with the coordinator can still be replaced over SSH.
     if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "ssh" : "skip" };
-    return { node, method: (node.protocol ?? 1) > 1 ? "agent" : "ssh" };
+    return { node, method: supports(node, "hostCommands") ? "agent" : "ssh" };
   });
   return steps.toSorted((a, b) => rank(a) - rank(b) || (a.node.name < b.node.name ? -1 : 1));
 }

@@ -5,14 +5,13 @@ import { listIfSupported } from "../../client/client.ts";
 import type { DavitClient } from "../../client/types.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { AcceptedRisk } from "../../contract/volumes.ts";
+import { supports } from "../../core/model/features.ts";
 import type { VolumeRisks } from "../../core/volumes/check-deletion.ts";
 import { copyRisks } from "../../core/volumes/data-risk.ts";
 import type { CliContext } from "../context.ts";
 
-const FIRST_PROTOCOL_WITH_DATA_GUARDS = 9;
-
 export async function hasDataGuards(client: DavitClient): Promise<boolean> {
-  return (await client("GET /v1/version")).protocol >= FIRST_PROTOCOL_WITH_DATA_GUARDS;
+  return supports(await client("GET /v1/version"), "dataGuards");
 }
 
 export type RiskReport = VolumeRisks & {

@@ -5,11 +5,11 @@
 
 import { usedConfigIds } from "../../core/facts/used-configs.ts";
 import { reasonOf } from "../../core/model/errors.ts";
+import { nodeSupports } from "../../core/model/features.ts";
 import { digestHex, type ImageBlob } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
 import { initialFoldersOf, storedFoldersOf } from "../../core/model/stored-folder.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
 import { type ByteStream, forEachConcurrently } from "../../images/streams.ts";
@@ -122,8 +122,7 @@ function findRequirements(state: State): readonly BlobRequirement[] {
     if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
     const node = state.node.get(nodeId);
     const template = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template;
-    const protocol = state.nodeStatus.get(nodeId)?.protocol ?? 1;
-    if (node === undefined || template === undefined || protocol < FIRST_PROTOCOL_WITH_BLOBS) continue;
+    if (node === undefined || template === undefined || !nodeSupports(state, nodeId, "blobs")) continue;
     const newVolumes = state.volume
       .values()
       .filter((volume) => !state.volumePin.get(volume.id)?.createdOnNodeIds?.includes(nodeId));

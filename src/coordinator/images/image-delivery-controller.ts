@@ -4,10 +4,11 @@
 
 import { imageReferencesToKeep } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";
+import { nodeSupports } from "../../core/model/features.ts";
 import { isClusterImage, pushOf } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_STORED_IMAGES, type PruneImagesRequest } from "../../core/protocol/image-calls.ts";
+import type { PruneImagesRequest } from "../../core/protocol/image-calls.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -53,8 +54,7 @@ export class ImageDeliveryController extends Controller {
     const required = requiredImages(world.state);
     this.#usesStoredImages = references.length > 0;
     for (const node of world.state.node.values()) {
-      const protocol = world.state.nodeStatus.get(node.id)?.protocol ?? 1;
-      if (world.presence.get(node.id) !== "ready" || protocol < FIRST_PROTOCOL_WITH_STORED_IMAGES) continue;
+      if (world.presence.get(node.id) !== "ready" || !nodeSupports(world.state, node.id, "storedImages")) continue;
       for (const reference of required.get(node.id) ?? [])
         this.jobs.run(`${node.id} ${reference}`, () => this.#deliver(node, reference));
       if (this.#appliedKeepLists.get(node.id) !== keepList)

@@ -11,9 +11,9 @@ import {
 } from "../../core/lease/acceptance.ts";
 import { isEdgeNode } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
-import { FIRST_PROTOCOL_WITH_EPOCH_PROOF } from "../../core/protocol/agent-features.ts";
 import type { Log } from "../../ports/log.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import type { CommitQueue } from "../commit-queue.ts";
@@ -85,7 +85,7 @@ export class CoordinatorVotes {
     const status = queue.state.nodeStatus.get(id);
     const isEdge = isEdgeNode(queue.state.node.get(id));
     const needsProof =
-      isEdge || (hasStandby() && (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF);
+      isEdge || (hasStandby() && supports({ protocol: status?.formerProtocol ?? status?.protocol }, "epochProof"));
     const vote = hasProof || !needsProof ? "refuses" : "refusesWithoutProof";
     if (this.#votes.get(id) === vote) return;
     this.#votes.set(id, vote);

@@ -5,11 +5,11 @@
 
 import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import { EDGE_OVERDUE_MS, type EpochHistory } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
 import type { AppliedGenerations } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_PACKED_ROUTES } from "../../core/protocol/agent-features.ts";
 import {
   type AgentFrame,
   type ActivityFrame,
@@ -209,7 +209,7 @@ export class NodeSession {
         epoch,
         snapshot: () => routes(this.node),
         updateCache: routesUpdateCache,
-        encoding: (welcome.node.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PACKED_ROUTES ? "packed" : "whole",
+        encoding: supports(welcome.node, "packedRoutes") ? "packed" : "whole",
         onReady: () => onReadyForRoutes(this),
         bootMs: () => clock.bootMs(),
         send: (frame) => this.#sendUpdate(frame),

@@ -4,8 +4,8 @@
 import type { RecoveryView } from "../../contract/system.ts";
 import { encryptStateBackup } from "../../auth/recovery-key.ts";
 import type { PackedBackup } from "../../core/model/backup.ts";
+import { nodeSupports } from "../../core/model/features.ts";
 import type { Node } from "../../core/model/records.ts";
-import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/protocol/agent-features.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { writeStateBackup } from "../../ssh/state-backup-scripts.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
@@ -27,9 +27,7 @@ export function createRecovery(input: {
   const { key, context, createBackup, coordinator, hostCommandsFor } = input;
   const { queue } = context;
   const canStoreBackup = ({ id, edge }: Node): boolean =>
-    edge === undefined &&
-    coordinator.isReady(id) &&
-    (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
+    edge === undefined && coordinator.isReady(id) && nodeSupports(queue.state, id, "hostCommands");
   const stateBackups = new StateBackupController(context, {
     createBackup: () => createBackup(true),
     encrypt: (header, bytes) => encryptStateBackup(key, header, bytes),

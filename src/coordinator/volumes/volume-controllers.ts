@@ -2,8 +2,8 @@
 // `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes. The `store` client
 // lists a node's volumes and swaps copied data into them. The `replicas` client syncs standby copies of volumes.
 
+import { nodeSupports } from "../../core/model/features.ts";
 import type { Node } from "../../core/model/records.ts";
-import { hasVolumeOperations } from "../../core/protocol/volume-operations.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { NodeSlots } from "./node-slots.ts";
 import type { VolumeReplicaClient } from "./replica-calls.ts";
@@ -43,7 +43,7 @@ export function createVolumeControllers(
   });
   const deletions = new VolumeDeletionController(context, { slots, deleteOnNode, filesSince, store });
   const transfers = new VolumeTransferController(context, { slots, client: volumes, store });
-  const supportsVolumeOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
+  const supportsVolumeOperations = ({ id }: Node): boolean => nodeSupports(context.queue.state, id, "volumeOperations");
   const stagingCleanup = new StagingCleanupController(context, { client: volumes, supportsVolumeOperations });
   const backups = new VolumeBackupController(context, {
     ...backupInput,

@@ -19,11 +19,11 @@ import { ownedStagingNames } from "../../core/facts/staging-volumes.ts";
 import { isAbandonedFirstCopy } from "../../core/facts/volume-replicas.ts";
 import type { DataHistory } from "../../core/model/data-history.ts";
 import { isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
+import { nodeSupports } from "../../core/model/features.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { State, World } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
 import { earlierReplicaTimeMs, lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
@@ -174,8 +174,7 @@ export class VolumeReplicaController extends Controller {
     volumes: readonly Volume[],
   ): Promise<readonly DataHistory[] | undefined> {
     const { state } = this.context.queue;
-    if ([from, to].some(({ id }) => (state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS))
-      return undefined;
+    if ([from, to].some(({ id }) => !nodeSupports(state, id, "volumeOperations"))) return undefined;
     return await Promise.all(volumes.map((volume) => checkedSourceHistory(this.#input.store, state, from, volume)));
   }
 

@@ -3,12 +3,9 @@
 
 import type { DataHistory } from "../../core/model/data-history.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { nodeSupports } from "../../core/model/features.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import {
-  FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
-  FIRST_PROTOCOL_WITH_HOST_COMMANDS,
-} from "../../core/protocol/agent-features.ts";
 import type { ActivateRequest, ActivateResponse, AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
 import type { Inventory } from "../../core/volumes/inventory.ts";
 import { listVolumes } from "../../ssh/volumes/host-volumes.ts";
@@ -49,12 +46,11 @@ export async function findMissingVolumes(
 export function createVolumeStoreClient(agents: AgentClient, getState: () => State): VolumeStoreClient {
   return {
     list: async (node) => {
-      const protocol = getState().nodeStatus.get(node.id)?.protocol ?? 1;
-      if (protocol >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) {
+      if (nodeSupports(getState(), node.id, "volumeOperations")) {
         const { volumes } = await agents.requestJson(node, "listVolumes", {}, TIMEOUT_MS);
         return new Map(volumes.map((volume) => [volume.name, volume]));
       }
-      if (protocol < FIRST_PROTOCOL_WITH_HOST_COMMANDS) return undefined;
+      if (!nodeSupports(getState(), node.id, "hostCommands")) return undefined;
       const clusterIdByVolume = await listVolumes(createAgentShell(agents, node));
       return new Map([...clusterIdByVolume].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
     },

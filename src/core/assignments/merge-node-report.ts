@@ -1,6 +1,7 @@
 // Merges an agent's report about its node into the node's stored status. The merge keeps the fields that
 // the coordinator sets: the times at which the node was lost and recovered. Pure.
 
+import { protocolOf, supports } from "../model/features.ts";
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
 import type { NodeStatus } from "../model/records.ts";
@@ -24,13 +25,13 @@ export function mergeNodeReport(
   const hasRecovered = Object.keys(stored?.conditions ?? {}).some((name) => !(name in conditions));
   const recoveredAtMs = hasRecovered ? nowMs : stored?.recoveredAtMs;
   // `formerProtocol` keeps the highest protocol version that the node has reported, after a downgrade of its agent.
-  const formerProtocol = stored?.formerProtocol ?? stored?.protocol ?? 1;
+  const formerProtocol = stored?.formerProtocol ?? protocolOf(stored);
   return {
     lostAtMs: stored?.lostAtMs ?? [],
     ...reportedFields,
     ...(reported.engineVersion === "" && stored !== undefined ? engineFieldsOf(stored) : {}),
     id,
-    ...(formerProtocol > (reported.protocol ?? 1) ? { formerProtocol } : {}),
+    ...(supports(reported, formerProtocol) ? {} : { formerProtocol }),
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
     ...(lastSeenAtMs === undefined ? {} : { lastSeenAtMs }),
     ...(recoveredAtMs === undefined ? {} : { recoveredAtMs }),

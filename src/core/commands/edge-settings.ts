@@ -8,10 +8,10 @@ import { gatewaysOf, hasReached, isEdgeNode, leaseMsOf, MAIN_SITE, withLease } f
 import { formatBandwidth } from "../model/bandwidth.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
+import { nodeSupports } from "../model/features.ts";
 import { formatMeshEndpoint, meshEndpointProblem } from "../model/mesh-endpoint.ts";
 import type { EdgeSettings, Node } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_EDGE_NODES } from "../protocol/agent-features.ts";
 
 /** Site names are in lower case, because constraints compare values without regard to case. */
 const SITE_NAME = /^[a-z0-9][a-z0-9.-]{0,62}$/;
@@ -61,7 +61,7 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
   const [cluster] = state.cluster.values();
   if (cluster?.encryption === "off")
     throw new DavitError("conflict", `${prefix}: edge nodes need WireGuard, but this cluster has --encryption off`);
-  if ((state.nodeStatus.get(node.id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_EDGE_NODES)
+  if (!nodeSupports(state, node.id, "edgeNodes"))
     throw new DavitError("conflict", `${prefix}: its agent is too old`, { hint: "run davit upgrade" });
 }
 

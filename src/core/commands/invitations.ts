@@ -5,6 +5,7 @@ import { clusterOf } from "../facts/nodes.ts";
 import { gatewaysOf, MAIN_SITE } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
+import { nodeSupports } from "../model/features.ts";
 import type { NodeId } from "../model/ids.ts";
 import {
   type DeviceKeys,
@@ -14,7 +15,6 @@ import {
 } from "../model/node-invitation.ts";
 import type { Change, EdgeSettings, Node, SshAddress } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_EDGE_NODES } from "../protocol/agent-features.ts";
 import { type AddedNode, addNode, checkNewNodeName, type HostData } from "./add-node.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
@@ -97,10 +97,10 @@ function checkEdgeNodesCanJoin(state: State, prefix: string): void {
     });
   // Earlier agents expect a fixed address for each peer.
   const outdated = [...state.node.values()]
-    .filter(({ id, edge, confirmedDeadAtMs }) => {
-      const protocol = state.nodeStatus.get(id)?.protocol ?? 1;
-      return edge === undefined && confirmedDeadAtMs === undefined && protocol < FIRST_PROTOCOL_WITH_EDGE_NODES;
-    })
+    .filter(
+      ({ id, edge, confirmedDeadAtMs }) =>
+        edge === undefined && confirmedDeadAtMs === undefined && !nodeSupports(state, id, "edgeNodes"),
+    )
     .map(({ name }) => name);
   if (outdated.length > 0)
     throw new DavitError(

@@ -5,11 +5,11 @@
 import { currentVersion } from "../facts/current-version.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
+import { nodeSupports } from "../model/features.ts";
 import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
 import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_ONE_OFFS } from "../protocol/agent-features.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { IncomingSecret } from "./checks/check-secrets.ts";
 import { checkService } from "./checks/check-spec.ts";
@@ -180,9 +180,7 @@ function withoutStrategy({ strategy: _strategy, ...policy }: ServiceSpec["update
 
 /** Returns the nodes whose agents cannot run one-off containers. */
 export function nodesWithoutOneOffSupport(state: State): readonly { readonly id: string; readonly name: string }[] {
-  return [...state.node.values()].filter(
-    ({ id }) => (state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_ONE_OFFS,
-  );
+  return [...state.node.values()].filter(({ id }) => !nodeSupports(state, id, "oneOffs"));
 }
 
 function constraintsExcludingOldAgents(state: State, name: string): readonly Constraint[] {

@@ -1,12 +1,11 @@
 // Defines the command that replaces the list of load balancers which may name their clients to the ingress. Pure.
 
-import { clusterOf, nodeNamesBelowProtocol } from "../facts/nodes.ts";
+import { clusterOf, nodeNamesWithout } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import { addressProblems, type TrustedProxies } from "../model/ingress.ts";
 import { overlaps } from "../model/ip-address.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_TRUSTED_PROXIES } from "../protocol/agent-features.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
 
@@ -43,7 +42,7 @@ function checkCanTrust(state: State, addresses: readonly string[]): void {
   }
   const [problem] = addressProblems("the trusted list", addresses);
   if (problem !== undefined) throw new DavitError("invalid_input", problem, { hint });
-  const olderNodes = nodeNamesBelowProtocol(state, FIRST_PROTOCOL_WITH_TRUSTED_PROXIES).join(", ");
+  const olderNodes = nodeNamesWithout(state, "trustedProxies").join(", ");
   if (olderNodes !== "")
     throw new DavitError("not_supported", `cannot trust a load balancer: the agent on ${olderNodes} is too old`, {
       hint: "run davit upgrade",

@@ -2,6 +2,7 @@
 // or reuses an address only after the nodes have applied the new routes. Pure.
 
 import { deepEqual } from "../model/canonical.ts";
+import { type Feature, nodeSupports } from "../model/features.ts";
 import { isIpv6 } from "../model/ip-address.ts";
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
@@ -59,12 +60,11 @@ export function nodesAroundTasks(state: State, tasks: readonly Pick<Task, "nodeI
   return [...state.node.values()].filter(({ edge }) => edge === undefined || sites.has(edge.site));
 }
 
-/** Returns the sorted names of the nodes whose agents have reported an older protocol version. */
-export function nodeNamesBelowProtocol(state: State, protocol: number): readonly string[] {
-  const olderNodes = [...state.node.values()].filter(({ id }) => {
-    const status = state.nodeStatus.get(id);
-    return status !== undefined && (status.protocol ?? 1) < protocol;
-  });
+/** Returns the sorted names of the nodes whose agents have reported a version that lacks the feature. */
+export function nodeNamesWithout(state: State, feature: Feature): readonly string[] {
+  const olderNodes = [...state.node.values()].filter(
+    ({ id }) => state.nodeStatus.has(id) && !nodeSupports(state, id, feature),
+  );
   return olderNodes.map(({ name }) => name).sort();
 }
 

@@ -13,15 +13,12 @@ import { taskLeaseMs } from "../facts/tasks.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
+import { supports } from "../model/features.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import type { World } from "../model/world.ts";
-import {
-  FIRST_PROTOCOL_WITH_FOLDERS,
-  FIRST_PROTOCOL_WITH_LOCAL_PATHS,
-  findUnsupportedFeature,
-} from "../protocol/agent-features.ts";
+import { findUnsupportedFeature } from "../protocol/agent-features.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
 import {
   describeUnmetConstraint,
@@ -192,13 +189,12 @@ function checkPlatform({ request }: SchedulingContext, { status }: NodeUsage): F
 }
 
 function checkAgentVersion({ request, pins }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
-  const protocol = status?.protocol ?? 1;
   const needsVolumeSeeding =
-    (protocol < FIRST_PROTOCOL_WITH_FOLDERS && pins.some(({ volume }) => volume.folder?.parts !== undefined)) ||
-    (protocol < FIRST_PROTOCOL_WITH_LOCAL_PATHS && pins.some(({ volume }) => volume.folder?.image !== undefined));
+    (!supports(status, "folders") && pins.some(({ volume }) => volume.folder?.parts !== undefined)) ||
+    (!supports(status, "localPaths") && pins.some(({ volume }) => volume.folder?.image !== undefined));
   const unsupportedFeature = needsVolumeSeeding
     ? "volumes with initial files"
-    : findUnsupportedFeature(protocol, request.template);
+    : findUnsupportedFeature(status, request.template);
   if (unsupportedFeature === undefined) return undefined;
   const detail = `that does not support ${unsupportedFeature}: run davit upgrade`;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
@@ -228,7 +224,7 @@ export function sidecarFailure(
       (pinOnOtherNodes && `volume ${pinOnOtherNodes.volume.name}`) ??
       (unmetConstraint && renderConstraint(unmetConstraint)) ??
       (supportsAnyPlatform(platforms, status) ? undefined : platforms.join(" or ")) ??
-      (findUnsupportedFeature(status?.protocol ?? 1, template) && "a newer agent: run davit upgrade");
+      (findUnsupportedFeature(status, template) && "a newer agent: run davit upgrade");
     if (need !== undefined) {
       const text = `cannot run the sidecar ${service.name}, which needs ${need}`;
       return failure(text, text);

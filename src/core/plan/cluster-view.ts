@@ -30,6 +30,7 @@ import {
   isHealthy,
 } from "../facts/tasks.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
+import { supports } from "../model/features.ts";
 import { fencingToken } from "../model/fencing-token.ts";
 import type { IdSource, NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import { heartbeatIntervalMsOf } from "../model/lease.ts";
@@ -41,7 +42,6 @@ import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask, schedulingContext } from "../place/scheduling-context.ts";
 import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
 import { nodesForTemplates } from "../facts/node-constraints.ts";
-import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/agent-features.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
 import {
   planPreemption,
@@ -532,7 +532,7 @@ export class ClusterView {
 
   /** Whether a node's agent can prepare a task without starting it. */
   canPrepareTasks(id: NodeId): boolean {
-    return (this.nodeStatus(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PREPARATION;
+    return supports(this.nodeStatus(id), "preparation");
   }
 
   /**

@@ -4,9 +4,9 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import type { StandbyView } from "../../contract/standby.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
+import { supports } from "../model/features.ts";
 import type { Cluster } from "../model/records.ts";
 import { lacksNodesForWitness } from "../pair/status.ts";
-import { FIRST_PROTOCOL_WITH_STANDBY } from "../protocol/agent-features.ts";
 import { type CoordinatorFacts, downRemedy } from "./nodes.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
@@ -73,7 +73,7 @@ function witnessRemedy({ primary, standby, witness }: StandbyView, facts: Facts)
     thirdNodes[0];
   if (node === undefined) return "Add a third node.";
   if (node.presence !== "ready") return downRemedy(node, facts);
-  if ((node.protocol ?? 1) < FIRST_PROTOCOL_WITH_STANDBY) return "Run davit upgrade.";
+  if (!supports(node, "standby")) return "Run davit upgrade.";
   return `Allow SSH from ${standby} in the firewall of ${node.name}.`;
 }
 

@@ -14,7 +14,7 @@ import type { StoredVote, VoteAction } from "../pair/vote-store.ts";
 
 /**
  * The protocol version of this build. It increases with each feature that older agents would misread (see
- * agent-features.ts). An agent reports its own version in `NodeStatus.protocol`.
+ * model/features.ts). An agent reports its own version in `NodeStatus.protocol`.
  */
 export const PROTOCOL_VERSION = 9;
 /**

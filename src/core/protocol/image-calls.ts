@@ -4,9 +4,6 @@
 
 import type { ImageBlob, ImageContent, ImagePush } from "../model/image.ts";
 
-/** The lowest PROTOCOL_VERSION whose agents support stored images. */
-export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
-
 /** The node records these pushes for a restore of the coordinator. Older agents ignore them. */
 type WithPushes = { readonly pushes?: readonly ImagePush[] };
 
@@ -14,12 +11,6 @@ type WithPushes = { readonly pushes?: readonly ImagePush[] };
 export type CheckImageRequest = WithPushes & { readonly reference: string; readonly layers?: readonly string[] };
 /** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
 export type CheckImageResponse = { readonly hasImage: boolean; readonly knownLayers: number };
-
-/**
- * The lowest PROTOCOL_VERSION whose agents accept blobs (layers of stored folders, and config files), and support files
- * and data for serverless functions.
- */
-export const FIRST_PROTOCOL_WITH_BLOBS = 7;
 
 /**
  * Asks a node which of these blobs it lacks. If `folder` is set, the blobs are the layers of that stored folder (a

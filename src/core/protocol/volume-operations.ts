@@ -2,10 +2,9 @@
 // `volumeOperation`, which streams bytes in both directions and ends the operation when the connection closes. The first
 // input frame holds the request as JSON, and the exit frame holds the outcome.
 
-import type { NodeId } from "../model/ids.ts";
+import { nodeSupports } from "../model/features.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "./agent-features.ts";
 import type { BackupOperations } from "./backup-calls.ts";
 import type { ErrorCode, ErrorKind } from "../model/errors.ts";
 import type { TransferOperations } from "./volume-transfer-calls.ts";
@@ -30,14 +29,9 @@ export type VolumeOperationOutcome =
       };
     };
 
-/** Whether the node's agent is new enough to move, import and export volumes. */
-export function hasVolumeOperations({ nodeStatus }: State, id: NodeId): boolean {
-  return (nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS;
-}
-
 /** Returns why a transfer waits for an upgrade, or undefined if the agents of its nodes are new enough. */
 export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): string | undefined {
-  const nodeId = [to, from].find((id) => id !== undefined && !hasVolumeOperations(state, id));
+  const nodeId = [to, from].find((id) => id !== undefined && !nodeSupports(state, id, "volumeOperations"));
   const name = state.node.get(nodeId ?? "")?.name;
   return name === undefined ? undefined : `the agent of ${name} is too old to copy data: run davit upgrade`;
 }

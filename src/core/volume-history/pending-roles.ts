@@ -10,10 +10,10 @@ import { nodeName } from "../facts/nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { includesGeneration, isNewGeneration } from "../model/data-history.ts";
+import { nodeSupports } from "../model/features.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
 import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
 import type { Inventories } from "../volumes/inventory.ts";
 
@@ -22,7 +22,7 @@ export function pendingRoleAssignments(
   inventories: Inventories,
   nodeId: NodeId,
 ): readonly AssignRoleRequest[] {
-  if ((state.nodeStatus.get(nodeId)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) return [];
+  if (!nodeSupports(state, nodeId, "volumeOperations")) return [];
   return [...state.volume.values()].flatMap((volume) => {
     const assignment = pendingRole(state, inventories, volume, nodeId);
     return assignment === undefined ? [] : [{ volume: volume.name, assignment }];

@@ -11,11 +11,11 @@ import { clusterOf, nodeName } from "../facts/nodes.ts";
 import { primaryNodeOf } from "../facts/volume-replicas.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { deepEqual } from "../model/canonical.ts";
+import { nodeSupports } from "../model/features.ts";
 import type { Cluster, Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import { hasVolumeOperations } from "../protocol/volume-operations.ts";
 import type { PinReconcileContext } from "./reconcile-context.ts";
 import { stopOutdatedTasks, withHolds, withStackChanges } from "./stack-changes.ts";
 import { type Inventories, type Inventory, isMissingOnNode } from "../volumes/inventory.ts";
@@ -175,7 +175,11 @@ function reportedReplicaTimeMs(state: State, replica: VolumeReplica, inventory: 
   const { volumeIds, syncEndedAtMs } = replica;
   // A sync from an old agent does not update the histories.
   const primaryNodeId = primaryNodeOf(state, replica);
-  if (primaryNodeId !== undefined && state.node.has(primaryNodeId) && !hasVolumeOperations(state, primaryNodeId))
+  if (
+    primaryNodeId !== undefined &&
+    state.node.has(primaryNodeId) &&
+    !nodeSupports(state, primaryNodeId, "volumeOperations")
+  )
     return undefined;
   const timesMs = volumeIds.flatMap((id) => {
     const { role, usedAtMs } = inventory?.get(state.volume.get(id)?.name ?? "")?.history ?? {};

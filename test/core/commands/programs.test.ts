@@ -85,7 +85,7 @@ test("a confined token needs the grant program for x-davit.program, and also pri
 
 test("a program is not given to an older agent, and no registry is asked for its image", () => {
   const { spec } = loadProgram({});
-  expect(findUnsupportedFeature(7, spec.template)).toBe("programs");
-  expect(findUnsupportedFeature(8, spec.template)).toBeUndefined();
+  expect(findUnsupportedFeature({ protocol: 7 }, spec.template)).toBe("programs");
+  expect(findUnsupportedFeature({ protocol: 8 }, spec.template)).toBeUndefined();
   expect(shouldResolveTag(spec)).toBe(false);
 });

@@ -1,12 +1,12 @@
 // Builds a simulated cluster in virtual time: one coordinator machine or a pair of them, and hosts that have already joined.
 
+import { FIRST_PROTOCOL } from "../../../src/core/model/features.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Change } from "../../../src/core/model/records.ts";
 import { parseCidr } from "../../../src/core/model/ip-address.ts";
 import { meshAddress, nextSubnet } from "../../../src/core/model/subnets.ts";
 import { applyChanges, type State } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../../src/core/protocol/agent-features.ts";
 import { buildMeshSection } from "../../../src/core/routes/cluster-routes.ts";
 import { publicNameOf, SiteNetwork } from "../sites/site-network.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
@@ -127,7 +127,7 @@ export class Cluster {
       resources: { cpus, memoryBytes: cpus * 2_000_000_000, generic: {} },
       issuerKeys: [publicKey(FIRST_KEY)],
       // Every fourth agent is outdated, as during a rolling upgrade.
-      protocol: isOutdated ? FIRST_PROTOCOL_WITH_PREPARATION - 1 : PROTOCOL_VERSION,
+      protocol: isOutdated ? FIRST_PROTOCOL.preparation - 1 : PROTOCOL_VERSION,
       site,
     });
     this.hosts.set(host.address, host);

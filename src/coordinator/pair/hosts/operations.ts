@@ -8,6 +8,7 @@ import type { JoinProgress } from "../../../contract/nodes.ts";
 import { recordLostStandby } from "../../../core/commands/standby-protection.ts";
 import { clusterOf } from "../../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../../core/model/errors.ts";
+import { nodeSupports } from "../../../core/model/features.ts";
 import type { ImageBlob } from "../../../core/model/image.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { World } from "../../../core/model/world.ts";
@@ -18,7 +19,6 @@ import {
   type StandbySetup,
   type StandbySetupResult,
 } from "../../../core/pair/set-up.ts";
-import { FIRST_PROTOCOL_WITH_STANDBY } from "../../../core/protocol/agent-features.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { HostCommands } from "../../../ports/host-shell.ts";
 import type { Log } from "../../../ports/log.ts";
@@ -192,7 +192,7 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
         "name a node of the main site",
       );
     if (presence.get(id) !== "ready") throw addError("unavailable", `${name} does not answer`, "see davit node ls");
-    if ((state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_STANDBY)
+    if (!nodeSupports(state, id, "standby"))
       throw addError("conflict", `the agent of ${name} is too old`, "run davit upgrade");
   }
   return primary;

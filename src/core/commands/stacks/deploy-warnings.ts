@@ -5,9 +5,8 @@ import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
 import { declaredVolumeName, nonTemplateVolumes } from "../../facts/per-replica-volumes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
 import { tiedNodesOf } from "../../facts/tied-nodes.ts";
-import { nodeNamesBelowProtocol } from "../../facts/nodes.ts";
+import { nodeNamesWithout } from "../../facts/nodes.ts";
 import { redirectsOrCompresses } from "../../model/ingress.ts";
-import { FIRST_PROTOCOL_WITH_TRUSTED_PROXIES } from "../../protocol/agent-features.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { matchesStack } from "../../model/stack-name.ts";
@@ -46,7 +45,7 @@ export function deployWarnings(state: State, spec: StackSpec): readonly string[]
 
 function olderIngressWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
   if (!services.some(({ ingress = [] }) => ingress.some(redirectsOrCompresses))) return [];
-  const names = nodeNamesBelowProtocol(state, FIRST_PROTOCOL_WITH_TRUSTED_PROXIES).join(", ");
+  const names = nodeNamesWithout(state, "trustedProxies").join(", ");
   return names === ""
     ? []
     : [`the agent on ${names} serves routes without redirect_from and compress: run davit upgrade`];

@@ -8,10 +8,10 @@ import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../facts
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
+import { supports } from "../../model/features.ts";
 import type { IdSource, NodeId } from "../../model/ids.ts";
 import type { JobSchedule, NextRunTime } from "../../model/job.ts";
 import type { Node, Volume } from "../../model/records.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
 import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volume-backup.ts";
 import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
@@ -198,9 +198,7 @@ export function outdatedNodeOf(
   { nodeStatus }: State,
   { node, repositoryNode }: { readonly node: Node; readonly repositoryNode?: Node | undefined },
 ): Node | undefined {
-  return [node, repositoryNode ?? node].find(
-    ({ id }) => (nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
-  );
+  return [node, repositoryNode ?? node].find(({ id }) => !supports(nodeStatus.get(id), "volumeOperations"));
 }
 
 /** Decides whether a node can access a volume's backup repository now. */

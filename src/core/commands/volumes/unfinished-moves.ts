@@ -5,11 +5,11 @@
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { isAbandonedFirstCopy } from "../../facts/volume-replicas.ts";
+import { nodeSupports } from "../../model/features.ts";
 import { asId, type VolumeId } from "../../model/ids.ts";
 import type { Change } from "../../model/records.ts";
 import type { UnfinishedMove } from "../../model/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 
 /**
@@ -25,7 +25,7 @@ export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): (state: St
     const volumeIds = replica.volumeIds.filter(
       (volumeId) => !state.volumePin.get(volumeId)?.staleNodeIds?.includes(to),
     );
-    const canKeep = (state.nodeStatus.get(to)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS;
+    const canKeep = nodeSupports(state, to, "volumeOperations");
     // The time comes first, because the start of the ID becomes part of the name of the replaced data.
     const moveId = asId<"volumeTransfer">(`${Math.round(nowMs).toString(36)}${id}`);
     const changes: Change[] = [{ op: "delete", kind: "volumeReplica", id }];

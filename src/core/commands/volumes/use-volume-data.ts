@@ -7,10 +7,10 @@ import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { clusterOf, nodeName } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
+import { nodeSupports } from "../../model/features.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
 import { checkComesBackTogether } from "../../volumes/same-moment.ts";
 import { ChangeSet } from "../change-set.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
@@ -210,7 +210,7 @@ function useReplacedData(
   { volume, replaced, node }: { readonly volume: Volume; readonly replaced: Volume; readonly node: Node },
   prefix: string,
 ): CommandOutcome<Volume> {
-  if ((state.nodeStatus.get(node.id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS)
+  if (!nodeSupports(state, node.id, "volumeOperations"))
     throw new DavitError("not_supported", `${prefix}: its agent is too old`, {
       hint: "run davit upgrade, then try again",
     });

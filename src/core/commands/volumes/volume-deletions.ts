@@ -6,12 +6,12 @@ import { clusterOf, isNodeAway, nodeName } from "../../facts/nodes.ts";
 import { volumeExists } from "../../facts/removed-volumes.ts";
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { DavitError } from "../../model/errors.ts";
+import { nodeSupports } from "../../model/features.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State, World } from "../../model/world.ts";
-import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../protocol/agent-features.ts";
 import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
@@ -84,9 +84,7 @@ export function planDeletionOn(
   for (const nodeId of [...ids].sort()) {
     const existing = existingTargets.find((target) => target.nodeId === nodeId);
     const isKnownToHaveData = nodesWithData.has(nodeId) || existing?.isKnownToHaveData === true;
-    const canDelete =
-      isNodeRemoved(state, nodeId) ||
-      (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
+    const canDelete = isNodeRemoved(state, nodeId) || nodeSupports(state, nodeId, "hostCommands");
     const wasHostAway = isKnownToHaveData && isNodeAway(state, nodeId);
     const currentDataId = existing?.currentDataId ?? dataId;
     const waiting = wasHostAway && { wasHostAway, ...(currentDataId !== undefined && { currentDataId }) };

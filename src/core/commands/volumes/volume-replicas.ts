@@ -19,13 +19,13 @@ import {
 import { NO_SPACE_REASON } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { DataHistory } from "../../model/data-history.ts";
+import { nodeSupports } from "../../model/features.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { mayRunOn } from "../../facts/node-constraints.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
-import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../protocol/agent-features.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { mountsVolume } from "../../facts/volume-users.ts";
@@ -215,7 +215,7 @@ export type ReplicaAction =
 export function nextReplicaAction(world: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const { state, presence } = world;
   const canRunCommands = (id: NodeId): boolean =>
-    presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
+    presence.get(id) === "ready" && nodeSupports(state, id, "hostCommands");
   const isStagingTaken = replica.volumeIds.some((id) => hasUnfinishedMove(state, id, replica.nodeId, "copying"));
   if (!canRunCommands(replica.nodeId) || isStagingTaken) return { kind: "wait" };
   if (replica.stagedAtMs !== undefined) return { kind: "activate", atMs: replica.stagedAtMs };

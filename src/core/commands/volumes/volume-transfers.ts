@@ -15,14 +15,11 @@ import {
 } from "../../facts/volume-transfers.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
+import { type Feature, nodeSupports } from "../../model/features.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
-import {
-  FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
-  FIRST_PROTOCOL_WITH_HOST_COMMANDS,
-} from "../../protocol/agent-features.ts";
 import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
@@ -211,11 +208,11 @@ function checkNodeCanCopy(
   { state, presence }: World,
   { id, name }: Node,
   prefix: string,
-  minimumProtocol = FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS,
+  feature: Feature = "volumeOperations",
 ): void {
   if (presence.get(id) !== "ready")
     throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see davit node ls" });
-  if ((state.nodeStatus.get(id)?.protocol ?? 1) >= minimumProtocol) return;
+  if (nodeSupports(state, id, feature)) return;
   throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
     hint: "run davit upgrade, then try again",
   });
@@ -247,7 +244,7 @@ export function resolveDataSource(
       ? dataNodeOf(state, volume, prefix, hint)
       : findByNameOrId("node", state.node.values(), nodeRef);
   // Only an export needs an agent that supports volume operations. Backups also work with older agents.
-  checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : FIRST_PROTOCOL_WITH_HOST_COMMANDS);
+  checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : "hostCommands");
   return { volume, node };
 }
 

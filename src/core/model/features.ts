@@ -1,0 +1,75 @@
+// Lists what each protocol version added, and tells whether an agent, a coordinator or a binary has a feature. This is
+// the only file that compares protocol versions to find that out. Pure.
+
+import type { NodeId } from "./ids.ts";
+import type { State } from "./world.ts";
+
+/** The first PROTOCOL_VERSION with each feature. The releases 0.1.0, 0.2.0 and 0.3.0 have the versions 1, 4 and 8. */
+export const FIRST_PROTOCOL = {
+  /** Folders uploaded with a stack, and volumes that are initialised from a folder. */
+  folders: 2,
+  /** Agents run commands on their host. These commands are needed to delete data, and to upgrade without SSH. */
+  hostCommands: 2,
+  secrets: 2,
+  tmpfsOptions: 2,
+  /** Prepared tasks, which must not start yet. An older agent would start them beside the tasks that they replace. */
+  preparation: 3,
+  /** Tasks wait for the ports listed in `expose`. */
+  exposedPorts: 4,
+  functions: 4,
+  storedImages: 4,
+  /** The containers of `davit run`, and variables for `davit exec`. */
+  oneOffs: 5,
+  /** Previews (stacks that expire), and the Git commit of each service version. */
+  previews: 5,
+  /** Agents copy, back up and restore volumes, and record the history of their data. */
+  volumeOperations: 5,
+  /** Agents prove that they have accepted another coordinator. */
+  epochProof: 6,
+  /** Nodes can run a primary or standby coordinator, or be the tie-breaking witness. */
+  standby: 6,
+  /** Agents install the watchdog, which kills a task when the task's lease expires. */
+  watchdog: 6,
+  /** Blobs (layers of stored folders, and config files), and files and data for serverless functions. */
+  blobs: 7,
+  /** The function runtime knows `max_body` and Wrangler files (the configuration of Cloudflare Workers). */
+  functionSettings: 7,
+  sidecars: 7,
+  /** Agents know sites, gateways, and peers without a fixed address. */
+  edgeNodes: 8,
+  /** Agents answer clients over IPv6. */
+  ipv6: 8,
+  /** Agents read `RoutesFrame.packed`. */
+  packedRoutes: 8,
+  programs: 8,
+  /** The coordinator judges the risks of deleting data. */
+  dataGuards: 9,
+  /** The coordinator accepts the field `replaces` of a join. */
+  hostReplacement: 9,
+  largeProjects: 9,
+  /** Writable single files, nested and edited folders, and lasting volumes of images. */
+  localPaths: 9,
+  /** The coordinator records the project of a stack. */
+  projects: 9,
+  /** The ingress trusts load balancers, redirects host names and compresses. */
+  trustedProxies: 9,
+} as const;
+
+export type Feature = keyof typeof FIRST_PROTOCOL;
+
+/** What an agent, a coordinator or a binary reports about itself. */
+export type Build = { readonly protocol?: number | undefined };
+
+/** The first agents reported no version. A node that has not reported yet counts as one of them. */
+export function protocolOf(build: Build | undefined): number {
+  return build?.protocol ?? 1;
+}
+
+/** A number stands for all that this version has. The kinds of health checks have their versions in `PROBES`. */
+export function supports(build: Build | undefined, feature: Feature | number): boolean {
+  return protocolOf(build) >= (typeof feature === "number" ? feature : FIRST_PROTOCOL[feature]);
+}
+
+export function nodeSupports({ nodeStatus }: State, id: NodeId, feature: Feature): boolean {
+  return supports(nodeStatus.get(id), feature);
+}
