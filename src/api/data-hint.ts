@@ -116,7 +116,7 @@ function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: re
   const [nodeId] = pinWithData?.nodeIds ?? [];
   if (pinWithData !== undefined && nodeId !== undefined) {
     const node = nodeName(state, nodeId);
-    return `volume ${pinWithData.volume.name} is on ${node}, which has an old copy of ${name}. To go on with that copy, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${pinWithData.volume.name} NODE`;
+    return `volume ${pinWithData.volume.name} is on ${node}, which has old data of ${name}. To go on with that data, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${pinWithData.volume.name} NODE`;
   }
   return recoveryAdvice(volumeView(state, volume), (time) => nowMs - Date.parse(time));
 }

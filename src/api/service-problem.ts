@@ -87,7 +87,7 @@ const RULES: readonly Rule[] = [
         (volume) => task.volumes.includes(volume.name) && isOnHoldFor(state, volume, task),
       ),
     cause: "placement",
-    hint: "davit status says why its volume is on hold",
+    hint: "davit status says why it must wait for its volume",
   },
   {
     applies: (task, status) => isNotListening(status) || lacksRequiredPort(task, status),

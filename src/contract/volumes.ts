@@ -279,7 +279,7 @@ export const removeVolume = endpoint("DELETE /v1/volumes/{ref}", {
 });
 
 export const removeOldCopies = endpoint("DELETE /v1/volumes/{ref}/old-copies", {
-  summary: "Deletes the stale data of a volume that `volume move` or `volume forget` has left on nodes",
+  summary: "Deletes the old data of a volume that `volume move` or `volume forget` has left on nodes",
   access: "deploy",
   query: z.strictObject({
     node: z.exactOptional(shortText.openapi({ description: "only on this node: name or ID" })),
@@ -314,7 +314,7 @@ export const forgetVolume = endpoint("POST /v1/volumes/{ref}/forget", {
 
 export const useVolume = endpoint("POST /v1/volumes/{ref}/use", {
   summary:
-    "Switches back to older data: either the volume's old copy on a node, or data that was saved in this volume when an import or a restore replaced it. The data that was in use is kept",
+    "Switches back to old data: either what the volume has left on a node, or what an import or a restore has set aside in this volume. The data that was in use is kept",
   access: "deploy",
   ifMatch: true,
   query: z.strictObject({
@@ -406,7 +406,8 @@ export const moveVolume = endpoint("POST /v1/volumes/{ref}/move", {
       node: optional(shortText),
       deletePrevious: optional(
         z.boolean().openapi({
-          description: "if `node` has no space for both the data and its old copy, delete the old copy for good",
+          description:
+            "if `node` has no space for both the volume and its old data there, delete that old data for good",
         }),
       ),
     })

@@ -255,7 +255,7 @@ describe("a task with local data after a reboot", () => {
     confirm(world);
     await world.clock.advance(120_000);
     expect(world.engine.running).toEqual([]);
-    expect(world.status(1)?.reason).toContain("volume data is on hold");
+    expect(world.status(1)?.reason).toContain("another node may have newer data of volume data");
     await world.assign(taskAssignmentOf(1, { volumes: [{ ...volume, mustExist: true }] }));
     await world.clock.advance(1_000);
     expect(world.engine.running).toHaveLength(1);

@@ -36,7 +36,7 @@ test("a service whose task waits on its node for a volume on hold has a problem"
   const model = deployed({ volume: "data" });
   model.planUntilIdle();
   const { id } = model.live("web")[0] ?? expect.fail("no task");
-  model.status(id, { state: "ready", reason: "waits because volume data is on hold" });
+  model.status(id, { state: "ready", reason: "waits because another node may have newer data of volume data" });
   expect(problemIn(model)).toBeUndefined();
   for (const pin of model.state.volumePin.values())
     model.state.volumePin.set(pin.id, { ...pin, conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } });
@@ -322,7 +322,7 @@ test("when the node with a service's data is confirmed dead, the hint suggests t
   model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
   model.run(12_000);
   expect(problemIn(model)?.hint).toContain(
-    "run davit volume forget data (the services then start without their data: davit knows of no other copy",
+    "run davit volume forget data (the services then start without their data: davit knows of no second copy",
   );
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
   model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n2"), snapshotAtMs: model.nowMs - 180_000 });

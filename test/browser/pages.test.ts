@@ -44,7 +44,7 @@ const DIALOGS = {
   "environment-dialog": ["services/shop_web", "Change environment", "Remove"],
   "channel-dialog": ["notifications", "Add channel", "For example"],
   "secret-dialog": ["secrets", "Create secret", "from a file"],
-  "restore-dialog": ["volumes/shop_data", "Restore", "stale data"],
+  "restore-dialog": ["volumes/shop_data", "Restore", "old data"],
 } as const;
 
 test.each([

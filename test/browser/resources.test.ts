@@ -156,7 +156,7 @@ test("a volume restore in the dashboard says what it will replace, uses the chos
   await navigate(page, "volumes/shop_data");
   const olderSnapshot = page.getByRole("row", { name: "1a2b3c4d" });
   await olderSnapshot.getByRole("button", { name: "Restore" }).click();
-  await expectText(page.getByRole("dialog"), /replaces all data of shop_data.*1a2b3c4d.*stops shop_db.*stale data/);
+  await expectText(page.getByRole("dialog"), /replaces all data of shop_data.*1a2b3c4d.*stops shop_db.*old data/);
   // the focus is on Cancel, so a second press of Enter replaces nothing
   await page.keyboard.press("Enter");
   await page.getByRole("dialog").waitFor({ state: "detached" });
@@ -172,7 +172,7 @@ test("a volume restore in the dashboard says what it will replace, uses the chos
   await finishTransfer(shop);
   await expectText(operation, /The restore is complete.*backup 1a2b3c4d.*stays as volume shop_data.replaced-5e6f/);
   await page.reload();
-  await expectText(main, /The restore is complete.*Stale data.*shop_data.replaced-5e6f/);
+  await expectText(main, /The restore is complete.*Old data.*shop_data.replaced-5e6f/);
   await submitDialog(main, "Switch back");
   await expectText(operation, "Putting the new data in place");
 });
@@ -195,7 +195,7 @@ test("if a volume's node is lost, the dashboard asks for the node to which the b
   await expectText(shop.main, `${lostNode} is lost`);
   await navigate(page, "volumes/shop_data");
   await page.getByRole("button", { name: "Restore" }).click();
-  await expectText(page.getByRole("dialog"), `It stays on ${lostNode} as stale data`);
+  await expectText(page.getByRole("dialog"), `It stays on ${lostNode} as old data`);
   const [node] = await page.getByLabel("Restore it to").selectOption({ index: 1 });
   const warning = `shop_db cannot run on ${node}, because it has the constraint node.hostname == ${lostNode}`;
   await expectText(page.getByRole("dialog"), warning);

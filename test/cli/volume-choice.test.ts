@@ -19,7 +19,7 @@ test("`volume ls` shows the date of a volume's outdated copy, and `volume use` r
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, nowMs: backend.model.nowMs });
   await cli.run("volume", "ls");
-  expect(cli.stdout).toMatch(/n1, n2 \(old copy, used (2 h|120 min) ago\)/);
+  expect(cli.stdout).toMatch(/n1, n2 \(old data, used (2 h|120 min) ago\)/);
   const used = cli.run("volume", "use", "shop_data", "--node", "n2");
   await vi.waitFor(() => expect(cli.stderr).toContain("shop_store: converging"), { timeout: 20_000 });
   expect(cli.stdout).toContain("shop_data is used on n2 from now on; the data on n1 stays until davit volume prune");
@@ -35,7 +35,7 @@ test("`volume ls` lists a node with an old copy once, also if a global service i
   volumePin.set(id, { ...volumePin.get(id), id, nodeIds: [N1, N2], tiedNodeIds: [N1] });
   const cli = new Harness({ client, nowMs: backend.model.nowMs });
   await cli.run("volume", "ls");
-  expect(cli.stdout).toMatch(/n1 \(tied\), n2 \(old copy, used [^)]*\) /);
+  expect(cli.stdout).toMatch(/n1 \(used by all services\), n2 \(old data, used [^)]*\) /);
 });
 
 test("`volume use` fails if no node is given, or if the node has no copy of the volume or does not answer", async () => {
@@ -106,9 +106,7 @@ test("a volume's replaced data can be made current again even if the current dat
   const [transfer = expect.fail("no transfer")] = state.volumeTransfer.values();
   expect(nextTransferAction(backend.world(), transfer)).toEqual({ kind: "activate" });
   const { events } = completeTransfer(transfer.id, new Map(transfer.volumeIds.map((id) => [id, "kept"])))(state);
-  expect(events.at(-1)?.message).toContain(
-    "previous data stays as an old copy on n1; the old copy on n2 stays as volume kept",
-  );
+  expect(events.at(-1)?.message).toContain("old data stays on n1; the old data on n2 stays as volume kept");
 });
 
 test("`volume use` changes nothing if the node refuses, or if a service mounts the replaced data", async () => {

@@ -15,7 +15,7 @@ test("moving a volume to a node that has outdated data of it reports that this d
   const { client } = await serveShop();
   const cli = new Harness({ client });
   expect(await cli.run("volume", "move", "shop_data", "n2", "--detach", "--delete-previous"), cli.stderr).toBe(0);
-  expect(cli.stderr).toMatch(/n2 has an old copy of shop_data.*keeps it as a volume shop_data.replaced-ID/);
+  expect(cli.stderr).toMatch(/n2 has old data of shop_data.*keeps it as a volume shop_data.replaced-ID/);
   expect(await client("GET /v1/volume-deletions")).toEqual([]);
 });
 
@@ -30,7 +30,7 @@ test("a volume move is refused if outdated data on the target node leaves too li
   const cli = new Harness({ client });
   const move = (...args: string[]): Promise<number> => cli.run("volume", "move", "shop_data", "--detach", ...args);
   expect(await move("n2")).not.toBe(0);
-  expect(cli.stderr).toMatch(/because the old copy on that node takes up space.*add --delete-previous/s);
+  expect(cli.stderr).toMatch(/because the old data on that node takes up space.*add --delete-previous/s);
   expect(await move("--delete-previous")).not.toBe(0);
   expect(cli.stderr).toContain("--delete-previous needs the name of the node");
   expect(await move("n2", "--delete-previous"), cli.stderr).toBe(0);

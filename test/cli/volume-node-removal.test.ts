@@ -51,7 +51,7 @@ test("`node rm --volumes` lists the unused volume data that it would delete, and
   const cli = new Harness({ client, answers: ["n", "n"] });
   for (const node of ["n1", "n2"]) await cli.run("node", "rm", node, "--volumes");
   expect(cli.stderr).toContain("the data of volume shop_data on n1 is deleted");
-  expect(cli.stderr).toContain("the old copy of shop_data on n2 is deleted");
+  expect(cli.stderr).toContain("the old data of shop_data on n2 is deleted");
   backend.model.lose(N1);
   backend.notifyChange();
   expect(await cli.run("node", "rm", "n2", "--volumes", "--yes")).not.toBe(0);
@@ -138,7 +138,7 @@ test("`node rm` names the old copies that stay on the node's host", async () => 
   const { client } = await serveShop();
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("node", "rm", "n2");
-  expect(cli.stderr).toContain("the host of n2 keeps old copies of shop_data");
+  expect(cli.stderr).toContain("the host of n2 keeps old data of shop_data");
 });
 
 test("`node rm` warns that volumes go on waiting for a node that has not answered since a restore", async () => {

@@ -131,7 +131,7 @@ test("`volume prune` keeps the old copies of all volumes of a service if one of 
     { all: false, force: true, names: [] },
   );
   expect(selection.withStaleData).toEqual([other]);
-  expect(selection.notes.join()).toContain("shop_data: shop_store needs it to use the old copy of shop_logs");
+  expect(selection.notes.join()).toContain("shop_data: shop_store needs it to use the old data of shop_logs");
 });
 
 test("`volume prune --all` keeps a volume that its stack has declared as external", async () => {

@@ -118,7 +118,7 @@ test("`volume promote` warns if the second copy is empty, and the advice names i
 test("the advice for a lost volume names its replaced data before an empty volume, unless that data's node is down", async () => {
   const { backend, client } = await serveShopWithReplacedData();
   const advice = async () => recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: "shop_data" }), () => 0);
-  expect(await advice()).toMatch(/volume use shop_data.replaced-1 \(replaced data on n2.*volume forget/);
+  expect(await advice()).toMatch(/volume use shop_data.replaced-1 \(old data on n2.*volume forget/);
   const { nodeStatus } = backend.model.state;
   nodeStatus.set(N2, { ...(nodeStatus.get(N2) ?? expect.fail("no status")), lastSeenAtMs: backend.model.nowMs });
   expect(await advice()).not.toContain("replaced");

@@ -59,7 +59,7 @@ test("`volume prune --node` deletes the old copy on that node only, and keeps re
   await move("n3");
   await importData("shop_data.replaced-1");
   for (const [args, error] of [
-    [["--node", "n3"], "no volume has an old copy on 'n3'"],
+    [["--node", "n3"], "no volume has old data on 'n3'"],
     [["--node", "n1", "--all"], "cannot be used with --node"],
   ] as const) {
     expect(await cli.run("volume", "prune", "shop_data", "--yes", ...args)).not.toBe(0);
@@ -73,7 +73,7 @@ test("`volume prune` without a name keeps an old copy that was written after the
   const { backend, cli, prune } = await serveMovedVolume();
   backend.changedOldCopies = ["shop_data"];
   expect(await prune()).toEqual([]);
-  expect(cli.stderr).toContain("the copy on n1 may have writes that the current data lacks");
+  expect(cli.stderr).toContain("the old data on n1 may have writes that the current data lacks");
 });
 
 test("after a promotion, `volume prune` deletes the data of the returned node only if the volume is named", async () => {
@@ -85,7 +85,7 @@ test("after a promotion, `volume prune` deletes the data of the returned node on
   model.reconnect(asId("n2"));
   backend.run(60_000);
   expect(await prune()).toEqual([]);
-  expect(cli.stderr).toContain("the copy on n2 may have writes that the current data lacks");
+  expect(cli.stderr).toContain("the old data on n2 may have writes that the current data lacks");
   expect(await prune("shop_data")).toEqual(["shop_data on n2"]);
   expect(cli.stdout).toContain("warning: it may have writes that exist nowhere else");
 });
@@ -179,7 +179,7 @@ test("`volume prune` deletes the old copy of a move even if it keeps another old
   backend.run(60_000);
   await move("n3");
   expect(await prune()).toEqual(["shop_data on n1"]);
-  expect(cli.stderr).toContain("the copy on n2 may have writes");
+  expect(cli.stderr).toContain("the old data on n2 may have writes");
 });
 
 test("`node rm --volumes` names the data that `volume rm --keep-data` has left, and needs a confirmation", async () => {
@@ -191,7 +191,7 @@ test("`node rm --volumes` names the data that `volume rm --keep-data` has left, 
   expect(cli.stderr).toContain("it may have the only data of shop_data");
   const terminal = new Harness({ client, answers: ["n"] });
   await terminal.run("node", "rm", "n2", "--volumes");
-  expect(terminal.stderr).toContain("the kept data of removed volume shop_data");
+  expect(terminal.stderr).toContain("the old data of removed volume shop_data");
 });
 
 test("`volume prune --force` finds replaced data by the name of its removed volume", async () => {

@@ -15,7 +15,7 @@ test("a volume import that may delete the previous data is refused on a node tha
   backend.model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [N1, N2], hasReplacedData: true });
   const query = { node: "n2", deletePrevious: true, size: 1 };
   await expect(client.importVolume("shop_data", query, (async function* () {})())).rejects.toThrow(
-    "would delete an old copy on n2",
+    "would delete old data on n2",
   );
 });
 
@@ -36,7 +36,7 @@ test("restoring a volume to another node warns that the volume's second copy is 
   await cli.run("volume", "restore", "shop_data", "--node", "n2");
   expect(cli.stderr).toContain("warning: the second copy on n2 is newer than the last backup");
   expect(cli.stderr).toContain("warning: shop_store also mounts shop_logs, which stays on n1");
-  expect(cli.stderr).toContain("Its second copy on n2 becomes an old copy");
+  expect(cli.stderr).toContain("Its second copy on n2 becomes old data");
 });
 
 test("`volume restore` warns if an old copy is newer than the last backup", async () => {
@@ -47,7 +47,7 @@ test("`volume restore` warns if an old copy is newer than the last backup", asyn
     backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
     const cli = new Harness({ client, answers: ["n"] });
     await cli.run("volume", "restore", "shop_data", "--node", "n2");
-    expect(cli.stderr.includes("the old copy on n2 is newer than the last backup")).toBe(ageHours === 3);
+    expect(cli.stderr.includes("the old data on n2 is newer than the last backup")).toBe(ageHours === 3);
   }
 });
 
@@ -77,7 +77,7 @@ test("the question of a volume restore gives the backup's age, and says if the d
     await cli.run("volume", "restore", "shop_data");
     const [question = ""] = cli.asked;
     expect(question).toMatch(/with its newest backup, which is .+ old/);
-    expect(question.includes("of earlier data")).toBe(generation === "earlier");
+    expect(question.includes("of old data")).toBe(generation === "earlier");
   }
 });
 
@@ -205,13 +205,13 @@ test("the advice and `volume restore` say if the last backup is of data that the
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("volume", "restore", "shop_data");
   for (const text of [cli.stderr, recoveryAdvice(await client("GET /v1/volumes/{ref}", { ref: id }), () => 0)])
-    expect(text).toContain("before the volume last changed to other data");
+    expect(text).toContain("before the volume's data was last replaced");
 });
 
 test("the advice for a missing second copy names the service's other volume if that has the old copy", async () => {
   const { client } = await serveShop();
   await mountLogsToo(client);
-  const logs = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_logs" })), noCopyReason: "an old copy" };
+  const logs = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_logs" })), noCopyReason: "old data" };
   const [problem] = volumeProblems(logs, () => 0, await client("GET /v1/volumes"));
   expect(problem?.remedy).toContain("davit volume prune shop_data,");
 });
@@ -264,7 +264,7 @@ test("a volume that goes back to an old copy along with the named one gets a war
   backend.run(20_000);
   const cli = new Harness({ client });
   await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
-  expect(cli.stderr).toMatch(/warning: shop_data has gone back to its old copy too.*export shop_data --node n1/);
+  expect(cli.stderr).toMatch(/warning: shop_data has gone back to its old data too.*export shop_data --node n1/);
   const { volume, volumePin } = backend.model.state;
   const givenUp = [...volume.values()].filter(({ id }) => volumePin.get(id)?.givenUpOn !== undefined);
   expect(givenUp.map(({ name }) => name)).toEqual(["shop_data"]);

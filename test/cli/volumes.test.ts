@@ -59,16 +59,16 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   };
   const cli = new Harness({ client, answers: ["n", "y"] });
   expect(await cli.run("volume", "ls")).toBe(0);
-  expect(cli.stdout).toMatch(/shop_data +local +n1, n2 \(old copy\) +3.0 MiB, \? +shop_store\n/);
+  expect(cli.stdout).toMatch(/shop_data +local +n1, n2 \(old data\) +3.0 MiB, \? +shop_store\n/);
   expect(await cli.run("volume", "prune", "shop_data", "--force")).toBe(0);
   expect(cli.stderr).toContain("nothing was changed");
   expect(await cli.run("volume", "prune", "shop_data", "--force", "--detach")).toBe(0);
-  expect(cli.stdout).toContain("old copy of shop_data on n2: ?\n");
+  expect(cli.stdout).toContain("old data of shop_data on n2: ?\n");
   expect(backend.model.state.volumeDeletion.get("shop_data")?.targets).toEqual([
     { nodeId: other, isKnownToHaveData: true },
   ]);
   expect(await cli.run("volume", "ls")).toBe(0);
-  expect(cli.stderr).toContain("an old copy of volume shop_data is still on n2: it is being deleted\n");
+  expect(cli.stderr).toContain("old data of volume shop_data is still on n2: it is being deleted\n");
   expect(await cli.run("volume", "prune")).toBe(0);
   expect(cli.stdout).toContain("there is nothing to delete");
 });
@@ -282,7 +282,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   for (const nodeIds of [[from, to], [from]]) {
     volumePin.set(id, { id, nodeIds, createdOnNodeIds: [from], staleNodeIds: [to] });
     expect(await cli.run("volume", "ls")).toBe(0);
-    expect(cli.stdout).toContain(`  ${from}, ${to} (copy, 3 min old)`);
+    expect(cli.stdout).toContain(`  ${from}, ${to} (second copy, 3 min old)`);
   }
   expect(cli.stderr).toContain(`the copy of shop_data on ${to} is not being updated: disk full`);
   expect(await cli.run("volume", "prune")).toBe(0);
@@ -673,7 +673,7 @@ test("the old copy on a removed node is not confused with the data of a new node
   for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, staleNodeIds: [former.id] });
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
-  expect(cli.stdout).toMatch(/n1, former n1 \(old copy\) +[^,]+, \? /);
+  expect(cli.stdout).toMatch(/n1, former n1 \(old data\) +[^,]+, \? /);
 });
 
 test("the expiry of a preview deletes only Docker volumes that the cluster has created", async () => {
@@ -692,5 +692,7 @@ test("a volume's outdated data cannot be deleted while a running task uses it", 
   const { volumePin } = backend.model.state;
   const nodeIds = [join(backend, "n2")];
   for (const { id } of volumePin.values()) volumePin.set(id, { id, nodeIds, staleNodeIds: [asId("n1")] });
-  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow("uses one of them");
+  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow(
+    "shop_store.1 uses it",
+  );
 });

@@ -85,7 +85,7 @@ async function prepareMoveCommand(
   createMoveCommand: (unsuitableNodes: ReadonlyMap<NodeId, string>) => Command<Volume>,
 ): Promise<Command<Volume>> {
   if (deletePrevious && node === undefined)
-    throw new DavitError("invalid_input", "--delete-previous needs the name of the node that has the old copy", {
+    throw new DavitError("invalid_input", "--delete-previous needs the name of the node that has the old data", {
       hint: "name it: davit volume move VOLUME NODE --delete-previous",
     });
   const { backend } = deps;

@@ -137,7 +137,7 @@ function renderLocalStatus(name: string, status: LocalStatus): string {
 
 function renderWaitingVolumes(node: string, volumes: readonly WaitingVolume[] = []): readonly string[] {
   const lines = volumes.map(({ name, service, reason, canUse }) => {
-    const remedy = `\n  if no other copy has been used, run: sudo davit volume use ${name} --node ${node}`;
+    const remedy = `\n  if no other node has used the volume since, run: sudo davit volume use ${name} --node ${node}`;
     return `${service} ${reason}${canUse ? remedy : ""}`;
   });
   return [...new Set(lines)];

@@ -93,7 +93,7 @@ export async function printConsequences(context: CliContext, old: NodeView, requ
     loss("the data of", current, ". Its services wait, and davit status names the copies and backups that are left"),
     loss("copies of", copies),
     loss("the backups of", (await findIdleData(context, old)).withBackups),
-    old.keptVolumes !== undefined && `  - the kept data of ${old.keptVolumes.join(", ")}`,
+    old.keptVolumes !== undefined && `  - the old data of the removed volumes ${old.keptVolumes.join(", ")}`,
     "  - its logs, and what services wrote to folders of the host",
     !isAtSameAddress && "  - what davit node update has set with --endpoint, --gateway and --generic",
     isAtSameAddress && `If davit is still installed there as ${name}, nothing is lost: it only gets the host key.`,

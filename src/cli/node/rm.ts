@@ -98,7 +98,7 @@ async function printUnusedData(context: CliContext, { name }: NodeView): Promise
   if (volumes.length > 0)
     printInfo(
       context,
-      `the host of ${name} keeps old copies of ${namesOf(volumes)}. Unless a move has left them, they may have writes that exist nowhere else`,
+      `the host of ${name} keeps old data of ${namesOf(volumes)}. Unless a move has left it, it may have writes that exist nowhere else`,
     );
 }
 
@@ -141,8 +141,11 @@ async function printConsequences(
 }
 
 function describeDeletedCopy({ volume, node, kind, risk, reason }: CopyRiskView): string {
-  if (kind === "kept") return `the kept data of removed volume ${volume} is deleted, if this cluster has created it`;
-  const data = kind === "old" || kind === "second" ? `the ${kind} copy of` : "the data of volume";
+  if (kind === "kept") return `the old data of removed volume ${volume} is deleted, if this cluster has created it`;
+  const data =
+    kind === "old" || kind === "second"
+      ? `the ${kind === "old" ? "old data" : "second copy"} of`
+      : "the data of volume";
   const writes = kind === "old" && risk !== "covered" ? ", and it may have writes that exist nowhere else" : "";
   return `${data} ${volume} on ${node} is deleted${writes}${risk === "maybe_last" ? `\n  warning: ${reason}` : ""}`;
 }

@@ -35,7 +35,7 @@ export function volumeWarnings(volumes: readonly VolumeView[] | undefined): read
     ...(withOldData.length === 0
       ? []
       : [
-          `in the previous version, davit volume prune also deletes old data with writes that exist nowhere else, and --all deletes replaced data as unused volumes. Export what you need first. This concerns ${namesOf(withOldData)}`,
+          `in the previous version, davit volume prune also deletes old data with writes that exist nowhere else, and --all deletes the volumes named NAME.replaced-ID as unused. Export what you need first. This concerns ${namesOf(withOldData)}`,
         ]),
     ...(withBackups.length === 0
       ? []

@@ -199,7 +199,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       !yes &&
       !(await askConfirmation(
         this,
-        `Replace the present data of ${ref} with ${await describeBackup(this, ref, snapshot, sourceOf(flags))}?`,
+        `Replace the current data of ${ref} with ${await describeBackup(this, ref, snapshot, sourceOf(flags))}?`,
         "run the command again with --yes",
       ))
     )
@@ -242,7 +242,7 @@ async function describeBackup(
   const client = await context.client();
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
   if (backup?.lastAt === undefined) return "its newest backup";
-  const origin = backup.isOfEarlierData === true ? " and of earlier data" : "";
+  const origin = backup.isOfEarlierData === true ? " and of old data" : "";
   const loss = backup.hasShrunk === true ? ", and lacks much of the data of an older backup" : "";
   return `its newest backup, which is ${formatAge(backup.lastAt, context.nowMs())} old${origin}${loss}`;
 }
@@ -396,7 +396,7 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
     id,
     at.replace(/\.\d+Z$/, "Z"),
     bytes === undefined ? "-" : formatBytes(bytes),
-    `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isBeforeSkipped === true ? " ('before' did not run)" : ""}${isKept === true ? " (may be of earlier data: keep does not remove it)" : ""}`,
+    `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isBeforeSkipped === true ? " ('before' did not run)" : ""}${isKept === true ? " (may be of old data: keep does not remove it)" : ""}`,
   ]);
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
 }

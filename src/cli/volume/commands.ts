@@ -77,7 +77,8 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
       driver,
       locations.join(", ") || "-",
       copies.map(({ node }) => renderSize(sizes, name, node)).join(", ") || "-",
-      services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${formatAge(replaced.at, nowMs)} ago)`),
+      services.join(", ") ||
+        (replaced === undefined ? "-" : `- (old data, set aside ${formatAge(replaced.at, nowMs)} ago)`),
       backup === undefined ? "" : renderBackup(backup, nowMs),
     ];
   });
@@ -101,8 +102,12 @@ function describeCopies(volume: VolumeView, nowMs: number): readonly CopyLabel[]
   });
   const describeData = (node: string): CopyLabel => {
     const lastUse = renderLastUse(lastUsed, node, nowMs);
-    if (!nodes.includes(node)) return describe(node, hold === undefined ? "old copy" : undefined, lastUse);
-    return describe(node, isMissing === true ? "gone" : lastUse, tiedTo?.includes(node) === true ? "tied" : undefined);
+    if (!nodes.includes(node)) return describe(node, hold === undefined ? "old data" : undefined, lastUse);
+    return describe(
+      node,
+      isMissing === true ? "data not found" : lastUse,
+      tiedTo?.includes(node) === true ? "used by all services" : undefined,
+    );
   };
   const [first, last] =
     hold === undefined ? [nodes, lastUsedFirst(oldOn, lastUsed)] : [lastUsedFirst([...nodes, ...oldOn], lastUsed), []];
@@ -139,7 +144,7 @@ function renderWarnings({
     ...(isMissing === true ? [`${name} is gone from ${nodes.join()}: davit status shows how to get it back`] : []),
     ...otherDataOn.map(
       (node) =>
-        `${node} has other data in a Docker volume ${name}, which davit leaves alone. To use it instead: davit volume use ${name} --node ${node}`,
+        `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead: davit volume use ${name} --node ${node}`,
     ),
     ...(noCopyReason === undefined ? [] : [`${name} ${copyState}: ${noCopyReason}`]),
   ];
@@ -152,7 +157,7 @@ function renderTransferTarget({ from, to, message, waitsFor }: NonNullable<Volum
 
 function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {
   if (replica?.at !== undefined)
-    return `copy${replica.isOfEarlierData === true ? " of earlier data" : ""}, ${formatAge(replica.at, nowMs)} old`;
+    return `second copy${replica.isOfEarlierData === true ? " of old data" : ""}, ${formatAge(replica.at, nowMs)} old`;
   return replica?.message === undefined ? "first copy under way" : "first copy failing";
 }
 
@@ -327,7 +332,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",
     fullDescription:
-      "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
+      "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. Data written later stays on the lost node as old data, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
   },
   parameters: {
     positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),

@@ -30,7 +30,7 @@ export const DELETE_PREVIOUS_FLAG = {
   kind: "boolean",
   default: false,
   brief:
-    "if the node has no space for both the new and the previous data, delete the previous data permanently; scale the volume's services to 0 first",
+    "if the node has no space for both the new and the current data, delete the current data permanently; scale the volume's services to 0 first",
 } as const;
 
 const TRANSFER_END_EVENT_TYPES = ["volume.moved", "volume.imported", "volume.transfer_ended"];
@@ -101,7 +101,7 @@ export const volumeImport = buildCommand<
   docs: {
     brief: "replace the data of a volume with a tar archive from standard input",
     fullDescription:
-      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. The previous data stays as a volume of its own until davit volume prune. If the transfer is interrupted, or the archive has no files, nothing changes.",
+      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. What the volume had before stays as old data, in a volume of its own, until davit volume prune. If the transfer is interrupted, or the archive has no files, nothing changes.",
   },
   parameters: {
     positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
@@ -170,7 +170,7 @@ function printImportSummary(context: CliContext, { name, imported }: VolumeView)
     context,
     `${name}: replacing ${formatFileCount(replacedFiles)} with ${formatFileCount(files)} from the archive`,
   );
-  if (isPreviousDataDeleted === true) printInfo(context, `${name}: its previous data was deleted to make space`);
+  if (isPreviousDataDeleted === true) printInfo(context, `${name}: its data from before was deleted to make space`);
   if (leadingFolder === undefined) return;
   printInfo(
     context,
@@ -187,7 +187,7 @@ export const volumeMove = buildCommand<
   docs: {
     brief: "move a volume and its services to another node",
     fullDescription:
-      "Most of the data is copied while the services run. Then they stop, the rest is copied and compared, and they start on the new node. All volumes of the same service are moved together. An interrupted move continues automatically. To cancel a move, move the volume to the node that has the data now. The old copy stays until davit volume prune.",
+      "Most of the data is copied while the services run. Then they stop, the rest is copied and compared, and they start on the new node. All volumes of the same service are moved together. An interrupted move continues automatically. To cancel a move, move the volume to the node that has the data now. The old data that the move leaves stays until davit volume prune.",
   },
   parameters: {
     positional: {
@@ -204,7 +204,7 @@ export const volumeMove = buildCommand<
     flags: {
       deletePrevious: {
         ...DELETE_PREVIOUS_FLAG,
-        brief: "if NODE has no space for both the data and its old copy, delete the old copy for good",
+        brief: "if NODE has no space for both the volume and its old data there, delete that old data for good",
       },
       ...TRANSFER_WAIT_FLAGS,
     },
@@ -244,7 +244,7 @@ async function printOldCopies(
         : "davit deletes it to make space";
     printInfo(
       context,
-      `${targetNode} has an old copy of ${name}, which may have writes that no other node has: ${outcome}`,
+      `${targetNode} has old data of ${name}, which may have writes that no other node has: ${outcome}`,
     );
   }
 }

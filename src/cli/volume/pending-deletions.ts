@@ -16,7 +16,7 @@ export function renderDeletions(deletions: readonly VolumeDeletionView[]): reado
     nodes.map(({ node, message, failure }) => {
       if (isPartial === true) return `partial data (Docker volume ${volume}) may still be on ${node}: ${message}`;
       const description =
-        isKept === true ? `an old copy of volume ${volume} is still` : `removed volume ${volume} still has data`;
+        isKept === true ? `old data of volume ${volume} is still` : `removed volume ${volume} still has data`;
       const retryNote = message === failure ? "; davit tries again by itself" : "";
       return `${description} on ${node}: ${message === "" ? "it is being deleted" : message}${retryNote}`;
     }),

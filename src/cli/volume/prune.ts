@@ -32,9 +32,9 @@ type PruneFlags = {
 /** davit volume prune [VOLUME…] */
 export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
   docs: {
-    brief: "delete old copies of data; with --all also volumes that no service uses",
+    brief: "delete old data; with --all also volumes that no service uses",
     fullDescription:
-      "Without a name, it deletes only the old copies that davit volume move has left. Other old data may have writes that the current data lacks, as after a promotion, an import or a restore. To delete that, name its volume. The command lists what it will delete, and asks.",
+      "Without a name, it deletes only the old data that davit volume move has left. Other old data may have writes that the current data lacks, as after a promotion, an import or a restore. To delete that, name its volume. The command lists what it will delete, and asks.",
   },
   parameters: {
     positional: {
@@ -53,7 +53,7 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "delete only the old copies on this node",
+        brief: "delete only the old data on this node",
         placeholder: "NODE",
       },
       yes: { kind: "boolean", brief: "do not ask", default: false },
@@ -71,8 +71,8 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
     const options = { all, force, node, names: await resolveNames(this, refs) };
     const report = await readRisks(this);
     if (node !== undefined && !report.volumes.some(({ oldOn }) => oldOn?.includes(node) === true))
-      throw new DavitError("not_found", `no volume has an old copy on '${node}'`, {
-        hint: "davit volume ls shows the old copies and the names of their nodes",
+      throw new DavitError("not_found", `no volume has old data on '${node}'`, {
+        hint: "davit volume ls shows which nodes have old data",
       });
     const selection = selectForPrune(report, options);
     const { unused, withStaleData, notes } = selection;
@@ -142,7 +142,7 @@ function printPruneList(
       const note = isNodeReady(report, node) ? "" : " (the node is down)";
       const warning = renderWarning(report, { kind: "old_copies", volume: name, node });
       const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
-      printResult(context, `old copy of ${name} on ${node}: ${size}${note}${warning}`);
+      printResult(context, `old data of ${name} on ${node}: ${size}${note}${warning}`);
     }
   }
   for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
@@ -151,7 +151,7 @@ function printPruneList(
     );
     const size = withNotes(
       locations.join(", ") || "no data",
-      replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
+      replaced && `old data, set aside ${formatAge(replaced.at, nowMs)} ago`,
     );
     const warning = replaced === undefined ? "" : renderWarning(report, { kind: "volume", volume: name });
     printResult(context, `volume ${name}: ${size}${warning}`);

@@ -28,14 +28,14 @@ type UseFlags = TransferWaitFlags & { readonly node?: string; readonly yes: bool
 /** davit volume use VOLUME [--node NODE] */
 export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
   docs: {
-    brief: "bring back an old copy of a volume, or data that was replaced",
+    brief: "bring back old data of a volume",
     fullDescription:
-      "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune. While no coordinator answers, run it on NODE itself to start services that wait there after a reboot.",
+      "With --node, the services of the volume restart on that node, with the data that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the volume with the old data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune. While no coordinator answers, run it on NODE itself to start services that wait there after a reboot.",
   },
   parameters: {
     positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: {
-      node: { kind: "parsed", parse: String, optional: true, brief: "the node whose copy to use", placeholder: "NODE" },
+      node: { kind: "parsed", parse: String, optional: true, brief: "the node whose data to use", placeholder: "NODE" },
       yes: { kind: "boolean", brief: "do not ask", default: false },
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
@@ -74,7 +74,7 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
       if (id !== volume.id && previousNode !== undefined && nodesWithOldCopy.includes(previousNode))
         printInfo(
           this,
-          `warning: ${name} has gone back to its old copy too, because a service mounts both. If you need the data that it had until now: davit volume export ${name} --node ${previousNode} > new.tar, then davit volume import ${name} < new.tar`,
+          `warning: ${name} has gone back to its old data too, because a service mounts both. If you need the data that it had until now: davit volume export ${name} --node ${previousNode} > new.tar, then davit volume import ${name} < new.tar`,
         );
     }
     await waitForServicesOf(this, volume.id, waitFlags);

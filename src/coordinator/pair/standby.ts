@@ -148,7 +148,7 @@ export class Standby {
     return await localData.withLock(async () => {
       const isExpected = acceptsData(localData.head, head) && (base === undefined || isSameData(base, localData.head));
       if (this.#isStopped || !isExpected || !this.#events.onPrimarySeen(head))
-        throw new DavitError("conflict", "the standby has other data than the primary expects");
+        throw new DavitError("conflict", "the standby's data is not what the primary expects");
       this.#answerCount += 1;
       if (base !== undefined)
         return (localData.head = await localData.trackWrite(localData.store.replay(JSON.parse(received) as string[])));

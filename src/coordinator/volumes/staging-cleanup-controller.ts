@@ -120,7 +120,7 @@ export class StagingCleanupController extends Controller {
         changeSet.addEvent({
           type: "node.staging_removed",
           subject: { kind: "node", id: node.id, name: node.name },
-          message: `deleted the Docker volume ${name} on ${node.name}: it held the partial data of an unfinished copy`,
+          message: `deleted the Docker volume ${name} on ${node.name}: it held the partial data of an interrupted copy`,
         });
         await queue.commit(() => changeSet.finish(undefined));
       }
@@ -131,7 +131,7 @@ export class StagingCleanupController extends Controller {
       return undefined;
     } catch (error) {
       await this.#addLeftovers(node.id, remainingNames, reasonOf(error));
-      return { reason: `cannot delete the partial data of unfinished copies on ${node.name}: ${reasonOf(error)}` };
+      return { reason: `cannot delete the partial data of interrupted copies on ${node.name}: ${reasonOf(error)}` };
     }
   }
 }

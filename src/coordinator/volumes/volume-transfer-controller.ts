@@ -202,7 +202,7 @@ export class VolumeTransferController extends Controller {
       `. What had arrived on ${node.name} stays as ${kept} until you run davit volume prune. It may be newer than the data in use, but it may be incomplete`;
     await queue.commit(
       names === undefined
-        ? endMoveAndKeepData(move, `${reason}${noteOn("replaced data, which davit lists when that node answers,")}`)
+        ? endMoveAndKeepData(move, `${reason}${noteOn("old data, which davit lists when that node answers,")}`)
         : cancelTransfer(id, names.length === 0 ? reason : `${reason}${noteOn(names.join(", "))}`),
     );
   }

@@ -24,7 +24,7 @@ export function promotionWarnings(volume: VolumeView, { volumes, nodes, formatAg
     .filter(({ isMissing }) => isMissing !== true)
     .map(
       (other) =>
-        `${other.name} goes back to its second copy too, and its newer data stays as an old copy. To bring that back while its node answers: davit volume export ${other.name} --node ${other.nodes[0] ?? "NODE"} > old.tar, then davit volume import ${other.name} < old.tar`,
+        `${other.name} goes back to its second copy too, and its newer data stays as old data. To bring that back while its node answers: davit volume export ${other.name} --node ${other.nodes[0] ?? "NODE"} > old.tar, then davit volume import ${other.name} < old.tar`,
     );
   if (copy.isOfEarlierData === true)
     warnings.push("that copy is from before the last import or restore, so it has none of that data");

@@ -6,7 +6,7 @@ import type { ServiceExplainView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 
 /** Describes a backup from before a promotion, an import, a restore or `volume use`. */
-export const EARLIER_DATA_NOTE = "from before the volume last changed to other data";
+export const EARLIER_DATA_NOTE = "from before the volume's data was last replaced";
 
 /** `placements` has one entry for each service that mounts the volume. `nodeRef` is a node's name, ID or ID prefix. */
 export function restoreTargetWarnings(placements: readonly ServiceExplainView[], nodeRef: string): readonly string[] {
@@ -36,13 +36,13 @@ export function restoreDataWarnings(
     const nodes = [...(other.tiedTo ?? other.nodes), ...(other.removedNodes ?? [])];
     if (other.id === volume.id || service === undefined || isOfOtherReplica) return [];
     if (nodes.length === 0 || nodes.includes(node)) return [];
-    const copyNote = other.copy?.at === undefined ? "" : `. Its second copy on ${other.copy.node} becomes an old copy`;
+    const copyNote = other.copy?.at === undefined ? "" : `. Its second copy on ${other.copy.node} becomes old data`;
     return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too${copyNote}`;
   });
   if (copy?.at === undefined || copy.at <= (backup?.lastAt ?? "") || volume.emptyOn?.includes(copy.node) === true)
     return [...oldCopyWarnings, ...warnings];
   return [
-    `the second copy on ${copy.node} is newer than the last backup, and becomes an old copy. To use it instead, with the other volumes of its services: davit volume promote ${name}`,
+    `the second copy on ${copy.node} is newer than the last backup, and becomes old data. To use it instead, with the other volumes of its services: davit volume promote ${name}`,
     ...oldCopyWarnings,
     ...warnings,
   ];
@@ -58,6 +58,6 @@ export function newerOldCopyWarnings(
     .filter(({ node, at }) => oldOn.includes(node) && !emptyOn.includes(node) && time !== undefined && at > time)
     .map(
       ({ node }) =>
-        `the old copy on ${node} is newer than ${source}. To use it instead: davit volume use ${name} --node ${node}`,
+        `the old data on ${node} is newer than ${source}. To use it instead: davit volume use ${name} --node ${node}`,
     );
 }

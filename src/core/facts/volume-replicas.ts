@@ -9,8 +9,8 @@ import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 
 /** Why davit does not choose a node with stale data for a move or a replica. */
-export const OLD_COPY_REASON = "it has an old copy, which davit volume prune deletes";
-export const OTHER_DATA_REASON = "it has other data in a Docker volume of that name";
+export const OLD_COPY_REASON = "it has old data, which davit volume prune deletes";
+export const OTHER_DATA_REASON = "it has a Docker volume of that name that davit did not make";
 
 /**
  * How much later than its reported time a copy may have been used before a power failure. A node saves that time about
@@ -73,7 +73,7 @@ export function checkNoOtherData(
   prefix: string,
 ): void {
   if (!hasOtherDataOn(state, [volume], node.id)) return;
-  throw new DavitError("conflict", `${prefix}: ${node.name} has other data in a Docker volume of that name`, {
+  throw new DavitError("conflict", `${prefix}: ${node.name} has a Docker volume of that name that davit did not make`, {
     hint: `choose another node. Or, if that data is not needed, run docker volume rm ${volume.name} on ${node.name}, and try again in a minute`,
   });
 }
@@ -94,12 +94,12 @@ export function checkDeletesOnlyCurrentData(
   prefix: string,
 ): void {
   if (!hasOnlyStaleOrReplicaData(state, volume, node.id)) return;
-  const copy = volumeReplicaOf(state, volume.id)?.nodeId === node.id ? "the second copy" : "an old copy";
+  const copy = volumeReplicaOf(state, volume.id)?.nodeId === node.id ? "the second copy" : "old data";
   throw new DavitError(
     "conflict",
     `${prefix}: --delete-previous would delete ${copy} on ${node.name}, which may have newer data`,
     {
-      hint: `choose another node, or use that copy: davit volume use ${volume.name} --node ${node.name}. After that, --delete-previous may delete it`,
+      hint: `choose another node, or use that data: davit volume use ${volume.name} --node ${node.name}. After that, --delete-previous may delete it`,
     },
   );
 }

@@ -150,11 +150,11 @@ function checkVolumes(
     if (volumeBlockReason(world.state, volume) !== undefined || isOnlyReplicaLeft(world.state, volume.id))
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
     if (nodeIds.length === 0 && staleNodeIds.includes(node.id))
-      return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);
+      return failure(`has old data of volume ${volume.name}`, `have old data of volume ${volume.name}`);
     if (nodeIds.length === 0 && hasOtherDataOn(world.state, [volume], node.id))
       return failure(
-        `has other data in a Docker volume ${volume.name}`,
-        `have other data in a Docker volume ${volume.name}`,
+        `has a Docker volume ${volume.name} that davit did not make`,
+        `have a Docker volume ${volume.name} that davit did not make`,
       );
     if (nodeIds.length === 0 || nodeIds.includes(node.id)) continue;
     return failure(`does not have volume ${volume.name}`, `do not have volume ${volume.name}`);

@@ -72,7 +72,7 @@ function keptDataScores({ world, pins }: SchedulingContext): readonly Score[] {
     const kept = keptDataOf(world.state, volume.name);
     if (kept === undefined || nodeIds.length > 0) return [];
     return {
-      name: `lacks the kept data of ${volume.name}`,
+      name: `lacks the old data of ${volume.name}`,
       scoreOf: ({ node }) => Number(node.id !== kept.nodeIds[0]),
     };
   });

@@ -42,7 +42,7 @@ function skippedBackupProblem({ name, skippedBackup }: VolumeView, ageMsOf: AgeM
     severity: "warning",
     summary: "may lack writes that one of its backups has",
     reason: `it continues from its second copy, and backup ${snapshot} is ${formatRoundedDuration(Math.ceil(newerByMs / 1_000) * 1_000)} newer than that copy`,
-    remedy: `To use the backup, run davit volume restore ${name} --snapshot ${snapshot}; the current data then stays as replaced data. Otherwise do nothing: this warning ends three days after the promotion.`,
+    remedy: `To use the backup, run davit volume restore ${name} --snapshot ${snapshot}; the current data then stays as old data. Otherwise do nothing: this warning ends three days after the promotion.`,
   };
 }
 

@@ -116,7 +116,7 @@ function keptCopyProblem(
     kind: "volume_copy_kept",
     severity: "warning",
     summary: `has data that ${replaced.volume} no longer has`,
-    reason: `most of the data of ${replaced.volume} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so davit has kept its earlier second copy`,
+    reason: `most of the data of ${replaced.volume} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so davit has set the second copy aside as old data`,
     remedy: `To get that data back, run ${commandToBringBack(name, entry?.sameMoment)}. If it is not needed, run davit volume rm ${name}.`,
   };
 }
@@ -131,19 +131,19 @@ function oldCopyWritesProblem(volume: VolumeView, allVolumes: readonly VolumeVie
   const reasons = oldCopyWrites.map(({ node, since, until }) => {
     const end = until === undefined ? "until its task there ended" : `until ${formatTime(until)}`;
     return since === undefined
-      ? `the old copy on ${node} was in use ${end}, and ${current} does not continue it`
+      ? `the old data on ${node} was in use ${end}, and ${current} does not continue it`
       : `${current} lacks what was written on ${node} from ${formatTime(since)} ${end}`;
   });
   const { node } = first;
   const wayBack = lacksOtherVolume(node, volume, allVolumes)
-    ? `To go back to it, run davit volume import ${name} < old.tar; the current data then stays as replaced data. Its services cannot return to that node, which lacks another of their volumes.`
-    : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes an old copy${otherVolumesCaveat(volume, node)}. To take back this volume alone, without the others of its services, import that archive.`;
+    ? `To go back to it, run davit volume import ${name} < old.tar; the current data then stays as old data. Its services cannot return to that node, which lacks another of their volumes.`
+    : `To go back to it, run davit volume use ${name} --node ${node}; the current data then becomes old data${otherVolumesCaveat(volume, node)}. To take back this volume alone, without the others of its services, import that archive.`;
   return {
     kind: "volume_old_copy_has_writes",
     severity: "warning",
-    summary: `may have writes that are only in its old copy on ${oldCopyWrites.map((copy) => copy.node).join(", ")}`,
+    summary: `may have writes that are only in its old data on ${oldCopyWrites.map((copy) => copy.node).join(", ")}`,
     reason: reasons.join("; "),
-    remedy: `To look at the old copy, run davit volume export ${name} --node ${node} > old.tar. ${wayBack} If it is not needed, delete it with davit volume prune ${name} --node ${node}.`,
+    remedy: `To look at the old data, run davit volume export ${name} --node ${node} > old.tar. ${wayBack} If it is not needed, delete it with davit volume prune ${name} --node ${node}.`,
   };
 }
 
@@ -173,7 +173,7 @@ function unplacedReplicaProblem(volume: VolumeView, allVolumes: readonly VolumeV
 function unplacedReplicaRemedy(volume: VolumeView, allVolumes: readonly VolumeView[]): string {
   const { name, nodes, tiedTo = [], services = [] } = volume;
   if (nodes.length > 1)
-    return `Run davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}, which turns the data on the other nodes into old copies, or remove x-davit.copies.`;
+    return `Run davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}, which turns the data on the other nodes into old data, or remove x-davit.copies.`;
   // The volumes of a service are copied together, so an old copy of any of them is in the way.
   const together = allVolumes.filter(
     (other) => other.replica === volume.replica && other.services?.some((one) => services.includes(one)),
@@ -181,7 +181,7 @@ function unplacedReplicaRemedy(volume: VolumeView, allVolumes: readonly VolumeVi
   const names = [...new Set([volume, ...together].flatMap((one) => (one.oldOn === undefined ? [] : one.name)))].join(
     " ",
   );
-  return `${names === "" ? "Provide" : `If the old copies have no writes that you need, delete them with davit volume prune ${names}, or only one with --node NODE. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
+  return `${names === "" ? "Provide" : `If the old data has no writes that you need, delete it with davit volume prune ${names}, or on one node with --node NODE. Or provide`} another node on which its services can run, or remove x-davit.copies.`;
 }
 
 function removedNodeProblem(
@@ -193,7 +193,7 @@ function removedNodeProblem(
   if (nodes.length === 0) return undefined;
   const advice =
     replaced !== undefined && services.length === 0
-      ? `run davit volume rm ${name} --keep-data: it holds only replaced data of ${replaced.volume}`
+      ? `run davit volume rm ${name} --keep-data: it holds only old data of ${replaced.volume}`
       : recoveryAdvice(volume, ageMsOf, { restoreNode });
   return {
     kind: "volume_node_removed",

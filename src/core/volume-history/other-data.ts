@@ -33,7 +33,7 @@ export function withOtherData(
   for (const node of otherDataNodeIds
     .filter((nodeId) => !previous.includes(nodeId))
     .map((nodeId) => nodeName(state, nodeId))) {
-    const message = `${node} has other data in a Docker volume ${name}, which davit leaves alone. To use that data instead, run davit volume use ${name} --node ${node}`;
+    const message = `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead, run davit volume use ${name} --node ${node}`;
     changeSet.addEvent({ type: "volume.other_data_found", subject: { kind: "volume", id, name }, message });
   }
   return { ...pin, otherDataNodeIds };

@@ -146,7 +146,7 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
       const id = newId<"volume">();
       recordReplacedData(changeSet, original, { id, name, nodeId, atMs: nowMs, isKeptCopy: isKeptAfterDataLoss });
       if (!isKeptAfterDataLoss) continue;
-      const message = `most of the data of volume ${original.name} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so its earlier second copy stays as volume ${name} on ${nodeName(state, nodeId)}`;
+      const message = `most of the data of volume ${original.name} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so the second copy from before stays as old data in volume ${name} on ${nodeName(state, nodeId)}`;
       changeSet.addEvent({ type: "volume.copy_kept", subject: { kind: "volume", id, name }, message });
     }
   }
@@ -184,7 +184,7 @@ export function removeLostReplacedVolumes({ state, inventories, changeSet }: Pin
     if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;
     changeSet.remove("volume", volume);
     changeSet.addChange({ op: "delete", kind: "volumePin", id });
-    const message = `volume ${name}, with replaced data of ${originalName}, is gone from ${nodeId === undefined ? "its node" : nodeName(state, nodeId)}`;
+    const message = `volume ${name}, with old data of ${originalName}, is gone from ${nodeId === undefined ? "its node" : nodeName(state, nodeId)}`;
     changeSet.addEvent({ type: "volume.removed", subject: { kind: "volume", id, name }, message });
   }
 }

@@ -38,7 +38,7 @@ export function checkDeletion(deletion: Deletion, accepted: AcceptedRisk, input:
   const owner = kind === "replaced" ? (original ?? volume) : volume;
   const parameter = risk === "current_unavailable" ? "" : ` (API: accept=${risk})`;
   if (deletion.kind !== "node") {
-    const data = kind === "old" ? `the old copies of ${volume}` : volume;
+    const data = kind === "old" ? `the old data of ${volume}` : volume;
     const origin = owner === volume ? "" : `, which is old data of ${owner}`;
     throw new DavitError("conflict", `cannot delete ${data}${origin}: ${reason}`, { hint: hint + parameter });
   }

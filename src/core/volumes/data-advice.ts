@@ -69,17 +69,17 @@ export function recoveryAdvice(
     const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
     const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
     const firstStep = oldOnRemoved.includes(oldNode) ? "; first add its host again with davit node add" : "";
-    const note = `an old copy${lastUse}${comparison}${otherVolumesCaveat(volume, oldNode)}${firstStep}`;
+    const note = `old data${lastUse}${comparison}${otherVolumesCaveat(volume, oldNode)}${firstStep}`;
     options.push(copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, note));
   }
   const [best, ...others] = [...options, ...replacedDataOptions(volume, formatAge)]
     .toSorted((a, b) => Number(a.isPoorChoice) - Number(b.isPoorChoice) || (b.at ?? "").localeCompare(a.at ?? ""))
     .map(({ text }) => text);
   const emptyCommand = node === undefined ? `davit volume forget ${name}` : `davit volume adopt ${name} --node ${node}`;
-  const alternatives = others.length === 0 ? "" : `. Only if you want other data, run ${others.join(", or ")}`;
+  const alternatives = others.length === 0 ? "" : `. Only if you want different data, run ${others.join(", or ")}`;
   const advice =
     best === undefined
-      ? `run ${emptyCommand} (the services then start without their data: davit knows of no other copy and no backup)`
+      ? `run ${emptyCommand} (the services then start without their data: davit knows of no second copy, old data or backup)`
       : `run ${best}${alternatives}. As a last resort, run ${emptyCommand} (the services then start without their data)`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
 }
@@ -104,7 +104,7 @@ function replacedDataOptions(
 ): readonly RecoveryOption[] {
   return replacedData.slice(0, MAX_REPLACED_OPTIONS).map(({ name, node, at, sameMoment }) => {
     const caveat = name.endsWith("-unfinished") ? ", but files may be missing" : "";
-    const text = `${commandToBringBack(name, sameMoment)} (replaced data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
+    const text = `${commandToBringBack(name, sameMoment)} (old data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
     return { text, at: undefined, isPoorChoice: false };
   });
 }

@@ -121,7 +121,7 @@ function riskOfOldCopy(facts: DataFacts, volume: VolumeView, node: string): Verd
   return (
     ifUnavailable(facts, volume) ??
     ifEmptied(facts, volume) ??
-    (isCovered ? COVERED : ownWrites(`the copy on ${node}`, volume.name))
+    (isCovered ? COVERED : ownWrites(`the old data on ${node}`, volume.name))
   );
 }
 
@@ -131,7 +131,7 @@ function risksForOtherVolumes(facts: DataFacts, volume: VolumeView, node: string
     const verdict = riskOfOldCopy(facts, other, node);
     return {
       ...verdict,
-      reason: `${service} needs it to use the old copy of ${other.name}`,
+      reason: `${service} needs it to use the old data of ${other.name}`,
       ...(verdict.risk !== "current_unavailable" && { hint: pruneHint(volume.name, verdict.risk) }),
     };
   });

@@ -29,7 +29,7 @@ const RESULT_BY_EVENT_TYPE: Readonly<Record<string, Status>> = {
   "volume.imported": ["good", "The volume's data was replaced"],
   "volume.located": ["good", "The volume uses the data on another node"],
   "volume.moved": ["good", "The volume was moved"],
-  "volume.transfer_ended": ["bad", "The transfer was cancelled, and the volume keeps its previous data"],
+  "volume.transfer_ended": ["bad", "The transfer was cancelled, and the volume keeps its current data"],
 };
 
 export function backupStatus({ backup, transfer }: VolumeView): Status {
@@ -64,7 +64,7 @@ export function progressOf({ backup, transfer }: VolumeView): OperationSummary |
   const { kind, since, message } = backup.run;
   const detail =
     kind === "restore"
-      ? "davit is downloading the backup. Until it has arrived, the volume keeps its present data."
+      ? "davit is downloading the backup. Until it has arrived, the volume keeps its current data."
       : "The volume's services keep running.";
   return { ...running(`The ${OPERATION_NOUNS[kind]} is running`, detail, message), at: since };
 }

@@ -24,7 +24,7 @@ export function volumeTrouble(cluster: Cluster, volume: VolumeView): VolumeTroub
 }
 
 function describeLoss(cluster: Cluster, { nodes, removedNodes, isMissing }: VolumeView): string | undefined {
-  if (isMissing === true) return "data is gone";
+  if (isMissing === true) return "data not found";
   if (removedNodes !== undefined) return `${removedNodes.join(", ")} was removed`;
   const lostNode = [...cluster.nodes.values()].find(
     ({ name, presence }) => presence === "lost" && nodes.includes(name),

@@ -138,8 +138,8 @@ export function restoreAction(
   );
   const needsNode = !nodes.some((node) => readyNodes.includes(node));
   const staleDataNotice = needsNode
-    ? `It stays on ${nodes.join(", ")} as stale data`
-    : `It stays as stale data in a volume named ${name}.replaced-…`;
+    ? `It stays on ${nodes.join(", ")} as old data`
+    : `It stays as old data in a volume named ${name}.replaced-…`;
   return {
     buttonLabel: "Restore",
     confirmLabel: "Replace the data",
@@ -156,7 +156,7 @@ export function restoreAction(
         <p>davit downloads the backup first. {describeRestart(volume)}</p>
         {nodes.length > 0 && (
           <p>
-            The present data is not deleted. {staleDataNotice}, and you can switch back to it on this page until you run
+            The current data is not deleted. {staleDataNotice}, and you can switch back to it on this page until you run
             davit volume prune.
           </p>
         )}
@@ -231,7 +231,7 @@ export function switchToStaleDataAction(volume: VolumeView, { ref, description, 
     buttonLabel: "Switch back",
     confirmLabel: "Replace the data",
     subject: volume.name,
-    effectText: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The present data stays as stale data.`,
+    effectText: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The current data stays as old data.`,
     isDestructive: true,
     fields: otherVolumes.length > 0 && (
       <p class="notice bad">

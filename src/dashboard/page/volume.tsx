@@ -55,7 +55,7 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
     <>
       <Heading
         title={name}
-        status={supportsBackups ? backupStatus(volume) : ["quiet", replaced ? "stale data" : "per replica"]}
+        status={supportsBackups ? backupStatus(volume) : ["quiet", replaced ? "old data" : "per replica"]}
       >
         {promotion && <DialogActionButton action={promotion} />}
         {mayStartOperation(volume) &&
@@ -87,7 +87,7 @@ function VolumeDetails({ cluster, volume }: VolumeProps): VNode {
   return (
     <DefinitionList
       properties={{
-        "Previous data of": replaced && <Link page="volumes" name={replaced.volume} />,
+        "Old data of": replaced && <Link page="volumes" name={replaced.volume} />,
         Replaced: time(replaced?.at),
         "Volumes of the replicas": replicas && <Links page="volumes" names={replicas} />,
         "Data on": nodes.length > 0 && <Links page="nodes" names={nodes} />,
@@ -223,18 +223,19 @@ function StaleDataTable({ cluster, volume }: VolumeProps): VNode | null {
   // `oldOn` names the nodes that have stale data of the volume.
   const oldCopies = (volume.oldOn ?? []).map((node): StaleData => {
     const lastUsedAt = volume.lastUsed?.find((entry) => entry.node === node)?.at;
-    return { ref: volume.id, description: "the old copy", node, lastUsedAt };
+    return { ref: volume.id, description: "the old data", node, lastUsedAt };
   });
   const rows = [...replacedData, ...oldCopies].sort((a, b) => (b.lastUsedAt ?? "").localeCompare(a.lastUsedAt ?? ""));
   if (rows.length === 0) return null;
   return (
     <>
-      <h2>Stale data</h2>
+      <h2>Old data</h2>
       <p class="tools dim">
-        Earlier data of this volume. It takes disk space until you run davit volume prune with the name of the volume.
+        Data that this volume no longer uses. It takes disk space until you run davit volume prune with the name of the
+        volume.
       </p>
       <Table
-        pluralNoun="stale data"
+        pluralNoun="old data"
         rows={rows}
         keyOf={({ description, node }) => `${description} ${node}`}
         columns={{

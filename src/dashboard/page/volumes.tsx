@@ -34,7 +34,7 @@ export function Volumes(props: PageProps): VNode {
         columns={{
           Volume: ({ name, replaced }) => (
             <>
-              <Link page="volumes" name={name} /> {replaced && <Badge status={["quiet", "stale data"]} />}
+              <Link page="volumes" name={name} /> {replaced && <Badge status={["quiet", "old data"]} />}
             </>
           ),
           State: (volume) => <VolumeState cluster={props.cluster} volume={volume} />,

@@ -63,7 +63,7 @@ test("a volume that an interrupted import has left without a data folder admits 
   const store = new VolumeStore({ ...input, clusterId: "c" });
   node.sh("mkdir -p volumes/data");
   const volume = { name: "data", lineage: SECOND, mustExist: true } as VolumeAssignment;
-  await expect(store.admitTask([volume])).rejects.toThrow("lists the earlier data as data.replaced-ID");
+  await expect(store.admitTask([volume])).rejects.toThrow("lists the old data as data.replaced-ID");
   await store.admitTask([{ ...volume, mustExist: false }]);
   expect(await store.list()).toMatchObject([{ name: "data", history: { role: "primary", lineage: SECOND } }]);
   expect(node.sh("stat -c %a volumes/data/_data").trim()).toBe("755");

@@ -42,7 +42,9 @@ test("a node with other data is listed, and gets neither a move nor a restore un
   const cluster = await withOtherDataOnN2();
   const { worldOf } = cluster;
   expect(cluster.view()).toMatchObject({ nodes: ["n1"], otherDataOn: ["n2"] });
-  await expect(cluster.run(moveVolume({ ref: "data", worldOf }))).rejects.toThrow("n2: it has other data");
+  await expect(cluster.run(moveVolume({ ref: "data", worldOf }))).rejects.toThrow(
+    "n2: it has a Docker volume of that name",
+  );
   const source = { repository: "/mnt", volume: "data", password: "password" };
   const restore = restoreVolume({
     ref: "data",
@@ -52,7 +54,7 @@ test("a node with other data is listed, and gets neither a move nor a restore un
     worldOf,
     isConnected: () => false,
   });
-  await expect(cluster.run(restore)).rejects.toThrow("n2 has other data");
+  await expect(cluster.run(restore)).rejects.toThrow("n2 has a Docker volume of that name");
   cluster.disk("n2").entries.delete("data");
   await cluster.wait(REFRESH_TURN_MS);
   expect(cluster.view().otherDataOn).toBeUndefined();
@@ -61,7 +63,7 @@ test("a node with other data is listed, and gets neither a move nor a restore un
 test("a second copy goes to a node without other data", async () => {
   const cluster = await withOtherDataOnN2({ everyMs: 60_000 });
   await cluster.wait(REFRESH_TURN_MS);
-  expect(cluster.view().noCopyReason).toContain("n2: it has other data");
+  expect(cluster.view().noCopyReason).toContain("n2: it has a Docker volume of that name");
   cluster.shop.join("n3");
   await cluster.wait(REFRESH_TURN_MS);
   expect([cluster.disk("n2").writesOf("data"), cluster.disk("n3").writesOf("data")]).toEqual([["other"], ["a"]]);
@@ -71,7 +73,7 @@ test("after `volume forget`, a task gets other data only if the user chooses it"
   const cluster = await withOtherDataOnN2();
   cluster.setReady("n1", false);
   await cluster.run(abandonVolumeData({ ref: "data", isConnected: (id) => id !== "n1" }));
-  await expect(cluster.write("lost")).rejects.toThrow("other data in a Docker volume data");
+  await expect(cluster.write("lost")).rejects.toThrow("a Docker volume data that davit did not make");
   await cluster.use("data", "n2");
   expect(await cluster.write("b")).toEqual(["other", "b"]);
   expect(cluster.view().otherDataOn).toBeUndefined();

@@ -457,7 +457,7 @@ test("a volume restore is refused if the old and restored data do not both fit, 
   host.sh("rm -r state");
   const withoutUsers = localRestic(host, []);
   await expect(withoutUsers.restore(place, "data", "latest")).rejects.toThrow("add --delete-previous");
-  await expect(withoutUsers.verify(place)).rejects.toThrow(/deletes old copies$/);
+  await expect(withoutUsers.verify(place)).rejects.toThrow(/deletes old data$/);
   const fingerprint = (): Promise<string> => fingerprintData(localContext(host, []), "data");
   const beforeWrite = await fingerprint();
   host.sh(`echo later > ${DATA}/a/later`);
@@ -474,9 +474,7 @@ test("a volume restore is refused if the old and restored data do not both fit, 
   host.sh(`rm missing-pack; echo 'echo more >> ${DATA}/a/later; rm during-dump' > during-dump`);
   await expect(withoutUsers.restore(place, "data", "latest", await fingerprint())).rejects.toThrow("used or changed");
   host.sh(`mv ${DATA}/large volumes/other`);
-  await expect(withoutUsers.restore(place, "data", "latest", await fingerprint())).rejects.toThrow(
-    /deletes old copies$/,
-  );
+  await expect(withoutUsers.restore(place, "data", "latest", await fingerprint())).rejects.toThrow(/deletes old data$/);
   expect(host.sh(`cat ${DATA}/top; mv volumes/other ${DATA}/large`)).toBe("1");
   await withoutUsers.restore(place, "data", "latest", await fingerprint());
   expect(host.sh(`ls ${DATA}; ls volumes/davit-incoming-v1/_data`)).toBe("a\nb\nlarge\nlink\ntop");

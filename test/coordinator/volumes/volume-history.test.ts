@@ -134,7 +134,7 @@ test("a node refuses to run a task on data left behind by a volume move, whateve
   const { lineage } = cluster.shop.pin ?? {};
   await cluster.move("n2");
   const request = { volume: "data", assignment: { role: "primary", ...(lineage && { lineage }) } } as const;
-  await expect(cluster.disk("n1").store.assignRole(request)).rejects.toThrow("the data on n2 has superseded");
+  await expect(cluster.disk("n1").store.assignRole(request)).rejects.toThrow("the data on n2 has taken its place");
 });
 
 test("when two copies of a volume were both written to, davit shows both, waits, and uses the one that the user chooses", async () => {
@@ -188,10 +188,10 @@ test("after a volume replica is promoted, a returning node's outdated data is us
   expect(cluster.view()).toMatchObject({
     nodes: ["n2"],
     oldOn: ["n1"],
-    noCopyReason: expect.stringContaining("old copy"),
+    noCopyReason: expect.stringContaining("old data"),
   });
   await expect(cluster.run(moveVolume({ ref: "data", worldOf: cluster.worldOf }))).rejects.toThrow(
-    "n1: it has an old copy",
+    "n1: it has old data",
   );
   await cluster.use("data", "n1");
   expect(await cluster.write("c")).toEqual(["a", "late", "c"]);
@@ -399,7 +399,7 @@ test.each([
     await cluster.wait();
     expect(cluster.view().hold?.reason).toBe("the copies on n1 and n3 may each have writes that the other lacks");
     expect(problemsOf(cluster).join()).toContain("volume_on_hold");
-    await expect(cluster.run(removeStaleData("data"))).rejects.toThrow("cannot delete the old copies");
+    await expect(cluster.run(removeStaleData("data"))).rejects.toThrow("cannot delete the old data");
     await cluster.use("data", "n3");
     expect([await cluster.write("b"), cluster.view().oldOn]).toEqual([["old", "b"], ["n1"]]);
     expect(cluster.disk("n1").writesOf("data")).toEqual(["a"]);
@@ -1106,7 +1106,7 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   expect([state.volumeTransfer.size, state.volumeBackup.get(id)]).toEqual([0, { id }]);
   expect(backupReadiness(cluster.worldOf(state), { id }, { ...run, kind: "backup" })).toEqual({
     kind: "wait",
-    reason: "the coordinator was restored, and n2 may have newer data (davit status says how to end the hold)",
+    reason: "the coordinator was restored, and n2 may have newer data (davit status says what to do)",
   });
 });
 
@@ -1149,7 +1149,7 @@ test("a volume that is deployed again after `volume rm --keep-data` does not sta
   await cluster.run(removeVolume("data"));
   cluster.shop.world.availability(asId("n2"), "pause");
   cluster.shop.deploy();
-  await expect(cluster.write("lost")).rejects.toThrow("is an old copy");
+  await expect(cluster.write("lost")).rejects.toThrow("is old data");
   cluster.shop.world.availability(asId("n2"), "active");
   // The model's agent starts every task, which records the volume as created. A real one has refused it.
   const id = asId<"volume">(cluster.view().id);

@@ -239,7 +239,9 @@ test("when a volume moves to the node that has its replica, the replica moves to
   shop.run(beginCutover(transfer.id, story.worldOf, shop.world.nowMs));
   await story.wait(10_000);
   const [event] = completeTransfer(transfer.id)(shop.world.state).events;
-  expect(event?.message).toContain(`${shop.dataNode} gets the second copy, and keeps its old copy as replaced data`);
+  expect(event?.message).toContain(
+    `${shop.dataNode} gets the second copy, and keeps its old data in a volume of its own`,
+  );
   shop.run(completeTransfer(transfer.id));
   expect(story.record).toMatchObject({ nodeId: shop.dataNode });
   expect(story.record?.snapshotAtMs).toBe(transfer.startedAtMs);

@@ -86,7 +86,7 @@ test("a database that shares its volume with a global service waits for its drai
   const agent = { ...common, volumes: ["data:/logs:ro"], deploy: { mode: "global" } };
   await stack.mustDeploy({ agent, db: { ...common, command: COMMAND, volumes: ["data:/data"] } }, ["data"]);
   const home = (await stack.tasks("db"))[0]?.node ?? "";
-  expect(await coordinator.must(["volume", "ls"])).toContain(`${home} (tied)`);
+  expect(await coordinator.must(["volume", "ls"])).toContain(`${home} (used by all services)`);
   const drained = await coordinator.cli(["node", "drain", home, "--yes"]);
   expect(drained.stderr).toContain(`no other node can run tied_db.1: volume tied_data: its data is on ${home}`);
   const other = cluster.nodes.find((node) => node !== home) ?? "";

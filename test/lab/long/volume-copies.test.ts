@@ -81,7 +81,7 @@ test("after its host is lost, a service starts from a consistent volume replica,
   const [one = 0, two = 0] = await linesOn(other, "kept_data");
   expect(one - two === 0 || one - two === 1).toBe(true);
   expect(await coordinator.must(["volume", "ls"])).toMatch(
-    new RegExp(`kept_data .*n1, ${other} \\(copy, \\d+ s old\\)`),
+    new RegExp(`kept_data .*n1, ${other} \\(second copy, \\d+ s old\\)`),
   );
   // killing the coordinator during a sync leaves the previous replica intact, and syncing continues after the restart
   await new Promise((resolve) => setTimeout(resolve, 58_000));

@@ -138,7 +138,7 @@ async function restoreBeforePromotion(name: string) {
   await lab.crash(second);
   await restoreCoordinator(backup);
   await lab.start(first);
-  await stack.untilReason("db", /_data is on hold/);
+  await stack.untilReason("db", /may have newer data of volume \S+_data/);
   return { stack, first, second, inspect };
 }
 

@@ -40,7 +40,7 @@ test("`volume ls` shows sizes, `volume prune` deletes outdated copies of volume 
   await coordinator.must(["service", "scale", "sized_db=1"]);
   expect(await coordinator.must(["volume", "prune", "--yes"])).toContain("there is nothing to delete");
   expect(await coordinator.must(["volume", "prune", "--force", "--yes"])).toContain(
-    `old copy of sized_data on ${home}: 4.8 MiB`,
+    `old data of sized_data on ${home}: 4.8 MiB`,
   );
   expect(await lab.on(home, "docker volume ls -q")).not.toContain("sized_data");
   expect(await lab.on(other, "docker volume ls -q")).toContain("sized_data");
@@ -206,16 +206,16 @@ test("a volume moves without data loss while its service writes to it, and the m
   const left = cluster.nodes.find((node) => node !== home) ?? "";
   const listPrune = async (): Promise<string> => (await coordinator.cli(["volume", "prune"])).stdout;
   await waitUntil("the unchanged old copy can be pruned", 30_000, async () =>
-    (await listPrune()).includes(`old copy of moved_logs on ${left}`),
+    (await listPrune()).includes(`old data of moved_logs on ${left}`),
   );
   await lab.on(home, `mv ${logs}/x /tmp/x; echo new > ${logs}/y`);
-  expect(await listPrune()).not.toContain("old copy of moved_logs");
+  expect(await listPrune()).not.toContain("old data of moved_logs");
   await lab.on(home, `mv /tmp/x ${logs}/x`);
-  expect(await listPrune()).toContain("old copy of moved_logs");
+  expect(await listPrune()).toContain("old data of moved_logs");
   await lab.on(left, `echo late >> ${logs}/x`);
   // a third node has an unchanged old copy too if the volume started there
-  const unchanged = [home, left].includes(first) ? [] : [`old copy of moved_logs on ${first}`];
-  expect((await listPrune()).match(/old copy of moved_logs on n\d/g) ?? []).toEqual(unchanged);
+  const unchanged = [home, left].includes(first) ? [] : [`old data of moved_logs on ${first}`];
+  expect((await listPrune()).match(/old data of moved_logs on n\d/g) ?? []).toEqual(unchanged);
   await coordinator.must(["volume", "prune", "moved_data", "moved_logs", "--yes"]);
   for (const node of cluster.nodes) {
     const has = (await lab.on(node, "docker volume ls -q")).includes("moved_data");

@@ -211,7 +211,7 @@ export class DataConfirmation {
     const { disk, log } = this.#context;
     this.#saving = this.#saving
       .then(() => disk.write(SUPERSEDED_FILE, JSON.stringify([...this.#superseded])))
-      .catch((error: unknown) => log.error("cannot save which data is superseded", { reason: reasonOf(error) }));
+      .catch((error: unknown) => log.error("cannot save which data is old", { reason: reasonOf(error) }));
   }
 }
 

@@ -16,7 +16,7 @@ import { dataPathOf } from "./transfer/volume-access.ts";
 export async function checkUnused(host: VolumeOperationDeps, volume: string): Promise<void> {
   const names = (await activeContainersOf(host.volumes, volume)).map(({ name }) => name);
   if (names.length > 0)
-    throw new DavitError("conflict", `cannot delete the previous data: container ${names.join(", ")} uses it`, {
+    throw new DavitError("conflict", `cannot delete the current data: container ${names.join(", ")} uses it`, {
       hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
     });
 }
@@ -49,10 +49,10 @@ export async function checkDeletable(host: Host, volume: string, fingerprint: st
   if (!isDeleted && (await fingerprintData(host, volume)) !== fingerprint)
     throw new DavitError(
       "conflict",
-      "there is no space for both the new and the present data, and --delete-previous does not delete the present data, because the volume has been used or changed since the command was given",
+      "there is no space for both the new and the current data, and --delete-previous does not delete the current data, because the volume has been used or changed since the command was given",
       {
         kind: "data_changed",
-        hint: "free some space on the node. If the present data may go, scale the volume's services to 0 and run the command again",
+        hint: "free some space on the node. If the current data may go, scale the volume's services to 0 and run the command again",
       },
     );
   await checkUnused(host, volume);
@@ -69,7 +69,7 @@ async function historyOf({ volumes }: VolumeOperationDeps, name: string): Promis
 export async function deletePreviousData(host: VolumeOperationDeps, volume: string): Promise<void> {
   const argv = ["find", await dataPathOf(host, volume), "-mindepth", "1", "-delete"];
   await markAsDeleted(host, volume);
-  await runProgramOrThrow("cannot delete the previous data", argv);
+  await runProgramOrThrow("cannot delete the current data", argv);
 }
 
 /**

@@ -81,7 +81,7 @@ function checkNoCustomVolumeNames({ name: stack, volumes }: Pick<StackSpec, "nam
   if (customNamedVolume === undefined) return;
   throw new DavitError(
     "invalid_input",
-    `cannot deploy the preview ${stack}: its volume has the fixed name ${customNamedVolume.name}, so it may hold other data, and a preview deletes its volumes`,
+    `cannot deploy the preview ${stack}: its volume has the fixed name ${customNamedVolume.name}, so it may hold data that is not the preview's, and a preview deletes its volumes`,
     {
       hint: "remove the volume's key 'name' from the Compose file. To use existing data and keep it, set external: true",
     },

@@ -43,7 +43,7 @@ export function warningRemedy(state: State, volume: Volume): string | undefined 
       : "Deploy the stack's newest Compose file again.";
   const pauses = lastBackup?.retentionPauses ?? [];
   if (lastBackupBeforeDataLoss !== undefined && pauses.includes("data_loss"))
-    return `If data is missing, run davit volume restore ${name} --snapshot ${lastBackupBeforeDataLoss.snapshot}; the current data then stays as replaced data.`;
+    return `If data is missing, run davit volume restore ${name} --snapshot ${lastBackupBeforeDataLoss.snapshot}; the current data then stays as old data.`;
   return isRetentionUnconfirmed === true && pauses.includes("unconfirmed")
     ? `If keep: ${JSON.stringify(backup?.keep ?? {})} may apply to all its backups, run davit volume backup ${name} --force.`
     : undefined;
@@ -67,7 +67,7 @@ function refusalRemedy(state: State, volume: Volume, failure: BackupFailureText)
   if (isOtherRepository && failure.hasEarlierBackups === true && ownsRepository(record, used))
     return "Choose another repository.";
   const from = isOtherRepository ? ` --from ${quoteWord(repository)}` : "";
-  return `If the volume lacks its data, run davit volume restore ${volume.name}${from}; the current data then stays as replaced data.`;
+  return `If the volume lacks its data, run davit volume restore ${volume.name}${from}; the current data then stays as old data.`;
 }
 
 /** Leaves out `--delete-previous`, because the volume may have been written to since. */

@@ -174,7 +174,7 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   // backups of outdated data could push good ones out of the repository.
   const blockReason = volumeBlockReason(state, volume);
   if (blockReason !== undefined && run.kind === "backup")
-    return { kind: "wait", reason: `${blockReason.reason} (davit status says how to end the hold)` };
+    return { kind: "wait", reason: `${blockReason.reason} (davit status says what to do)` };
   const transferReason = "a transfer of its data is in progress";
   if (mustWaitForTransfer(world, record.id, [nodeId])) return { kind: "wait", reason: transferReason };
   // A restore cannot run during a transfer. If it waited as long as the transfer, it would block the scheduled backups.

@@ -92,7 +92,7 @@ function oldCopyHint(state: State, volume: Volume): string {
   const nodes = staleDataNodesOf(state, volume).map((id) => nodeName(state, id));
   if (nodes.length === 0) return "";
   const node = nodes.length === 1 ? nodes.join() : "NODE (davit volume ls shows their ages and sizes)";
-  return `use an old copy: davit volume use ${volume.name} --node ${node}, `;
+  return `use old data: davit volume use ${volume.name} --node ${node}, `;
 }
 
 /** Returns the node with the volume's data, unless that node does not answer, or the data is gone or was given up. */

@@ -226,23 +226,21 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const { from, to, undoFromVolume, replacedNodeId = to } = transfer;
   const switched = undoFromVolume === undefined ? [] : volumesToSwitch(state, volume, to);
   const hasChangedNode = switched.some(({ id }) => id === volume.id);
-  const label = from === undefined && !hasChangedNode ? "its previous data" : `the old copy on ${nodeName(state, to)}`;
+  const label = from === undefined && !hasChangedNode ? "its old data" : `the old data on ${nodeName(state, to)}`;
   const hasPreviousData = replacedNodeId !== to && state.volumePin.get(volume.id)?.isMissing !== true;
   const expires = expiresWithPreview(volume);
   const until = `until ${expires ? "the preview expires or " : ""}you run davit volume prune`;
   const notes = [
-    ...(hasChangedNode && hasPreviousData
-      ? [`its previous data stays as an old copy on ${nodeName(state, replacedNodeId)}`]
-      : []),
+    ...(hasChangedNode && hasPreviousData ? [`its old data stays on ${nodeName(state, replacedNodeId)}`] : []),
     ...(from !== undefined && volumeReplicaOf(state, volume.id)?.nodeId === to
       ? [
-          `${nodeName(state, from)} gets the second copy, and keeps its old copy as replaced data ${until} ${volume.name}`,
+          `${nodeName(state, from)} gets the second copy, and keeps its old data in a volume of its own ${until} ${volume.name}`,
         ]
       : []),
     ...(keptAs === undefined ? [] : [`${label} stays as volume ${keptAs} ${until}`]),
     ...switched
       .filter(({ id }) => id !== volume.id)
-      .map(({ name }) => `${name} goes back to its old copy on ${nodeName(state, to)}, because a service mounts both`),
+      .map(({ name }) => `${name} goes back to its old data on ${nodeName(state, to)}, because a service mounts both`),
   ];
   return notes.map((note) => `; ${note}`).join("");
 }
@@ -265,7 +263,7 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
   for (const member of volumesToSwitch(state, volume, targetNodeId)) {
     switchData(state, changeSet, member, { targetNodeId, generation: id, nowMs: startedAtMs, isKnownToHaveData: true });
     if (member.id === volume.id) continue;
-    const message = `volume ${member.name} uses its old copy on ${nodeName(state, targetNodeId)} from now on, because its services also mount ${volume.name}`;
+    const message = `volume ${member.name} uses its old data on ${nodeName(state, targetNodeId)} from now on, because its services also mount ${volume.name}`;
     changeSet.addEvent({
       type: "volume.located",
       subject: { kind: "volume", id: member.id, name: member.name },

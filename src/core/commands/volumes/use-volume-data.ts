@@ -125,7 +125,7 @@ function checkKeepsOtherVolumes(
       "conflict",
       `${prefix}: its services also need ${other.name}, whose current data is unavailable`,
       {
-        hint: `first get that data back, as davit status advises. To take ${other.name} back to an old copy too, add --node with the node of ${name}`,
+        hint: `first get that data back, as davit status advises. To take ${other.name} back to old data too, add --node with the node of ${name}`,
       },
     );
   const node = nodeName(world.state, nodeId);
@@ -171,7 +171,7 @@ function useOldCopy(
 ): CommandOutcome<Volume> {
   if (isMountedOnlyGlobally(state, volume))
     throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
-      hint: `to delete its old copies, run davit volume prune ${volume.name}`,
+      hint: `to delete its old data, run davit volume prune ${volume.name}`,
     });
   if (volumes.length === 0 && state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: its data was deleted there, and the volume was created again`, {
@@ -194,7 +194,7 @@ function useOldCopy(
         volumeToSwitch === volume &&
         dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
     });
-    const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until you run davit volume prune`;
+    const message = `volume ${name} is used on ${node.name} from now on; its old data stays until you run davit volume prune`;
     changeSet.addEvent({ type: "volume.located", subject: { kind: "volume", id, name }, message });
   }
   return changeSet.finish(volume);

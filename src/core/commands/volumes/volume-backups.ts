@@ -44,7 +44,7 @@ export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }:
     const before = backupRecordOf(state, volume.id);
     const prefix = `cannot back up ${volume.name}`;
     if (hasOnlyStaleOrReplicaData(state, volume, node.id))
-      throw new DavitError("conflict", `${prefix}: ${node.name} has only an old copy or the second copy`, {
+      throw new DavitError("conflict", `${prefix}: ${node.name} has only old data or the second copy`, {
         hint: `leave out --node. To save that copy: davit volume export ${volume.name} --node ${node.name}`,
       });
     if (repository !== undefined && parseRepository(repository) === undefined)
@@ -202,7 +202,7 @@ function nothingToCancelError(state: State, { id, name }: Volume): DavitError {
       ? "none is under way"
       : "its new data has arrived, and is being put in place";
   return new DavitError("conflict", `cannot cancel a restore of ${name}: ${reason}`, {
-    hint: `after a restore, davit volume ls lists the previous data as ${name}.replaced-ID, and davit volume use brings it back`,
+    hint: `after a restore, davit volume ls lists the old data as ${name}.replaced-ID, and davit volume use brings it back`,
   });
 }
 

@@ -415,7 +415,7 @@ function keepOldData(
   changeSet.addEvent({
     type: "volume.data_kept",
     subject: { kind: "volume", id: pin.id, name: volume },
-    message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because ${reason}`,
+    message: `the old data of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because ${reason}`,
     data: { isCancelled: true },
   });
 }

@@ -197,7 +197,7 @@ function mayBePromotedOn(state: State, volumes: readonly Volume[], node: Node): 
 function staleDataReason(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
   if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
   const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.targets ?? []);
-  return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old copy is being deleted" : undefined;
+  return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old data is being deleted" : undefined;
 }
 
 /** The next action for a replica. */

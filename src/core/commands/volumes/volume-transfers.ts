@@ -107,7 +107,7 @@ function cancelMove(
   const reason = `stays on ${from.name}, as you asked`;
   const isMissing = volumeIds.some((volumeId) => state.volumePin.get(volumeId)?.isMissing === true);
   if (presence.get(from.id) === "ready" && !isMissing) return cancelTransfer(id, reason)(state);
-  const note = `What has arrived on ${nodeName(state, to)} stays as replaced data until you run davit volume prune, because the data on ${from.name} is not available`;
+  const note = `What has arrived on ${nodeName(state, to)} stays as old data until you run davit volume prune, because the data on ${from.name} is not available`;
   return endMoveAndKeepData({ id, volumeIds, to }, `${reason}. ${note}`)(state);
 }
 
@@ -147,7 +147,7 @@ function chooseTargetNode(
       hint:
         staleNodeIds.length === 0
           ? "davit service explain SERVICE shows what its tasks need"
-          : `to move the data to a node that has an old copy, name that node: davit volume move ${volumes[0]?.name} NODE. davit keeps that copy until you run davit volume prune`,
+          : `to move the data to a node that has old data, name that node: davit volume move ${volumes[0]?.name} NODE. davit keeps that data until you run davit volume prune`,
     },
   );
 }
@@ -157,7 +157,7 @@ function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string
   const { name } = volume;
   const nodeCount = state.volumePin.get(volume.id)?.nodeIds.length ?? 0;
   if (nodeCount < 2) return;
-  const command = `run davit volume use ${name} --node ${from.name}, which turns the data on the other nodes into old copies`;
+  const command = `run davit volume use ${name} --node ${from.name}, which turns the data on the other nodes into old data`;
   throw new DavitError("conflict", `${prefix}: ${name} has separate data on each of ${nodeCount} nodes`, {
     hint: `first ${isMountedByGlobalService(state, volume) ? "remove the global service's mount, and " : ""}${command}`,
   });

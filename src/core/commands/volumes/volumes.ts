@@ -136,7 +136,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
       new Set(staleNodeIds),
       nowMs,
     );
-    throwIfAgentsTooOld(`cannot delete old copies of ${volume.name}`, outdatedNodeNames);
+    throwIfAgentsTooOld(`cannot delete old data of ${volume.name}`, outdatedNodeNames);
     const changeSet = new ChangeSet();
     // Update the pin (the record of where the volume's data is). Keep it even if it then lists no node: its
     // `hasReplacedData` flag records that earlier data was abandoned, so that ended tasks do not count as proof that
@@ -150,7 +150,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     changeSet.addEvent({
       type: "volume.old_copies_removed",
       subject: { kind: "volume", id: volume.id, name: volume.name },
-      message: `old copies of volume ${volume.name} on ${deletingNodeNames.join(", ")} are marked for deletion`,
+      message: `old data of volume ${volume.name} on ${deletingNodeNames.join(", ")} is marked for deletion`,
     });
     return changeSet.finish(volume);
   };
@@ -158,13 +158,13 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
 
 /** Throws `conflict` if the volume's stale data may be its newest data, or all that is left of it. */
 function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
-  const prefix = `cannot delete the old copies of ${volume.name}`;
+  const prefix = `cannot delete the old data of ${volume.name}`;
   checkNotBlocked(state, volume, prefix);
   // Data is deleted by volume name, so a delayed deletion would destroy the data that the transfer has written.
   const transfer = transferOf(state, volume.id);
   if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
   if (state.volumePin.get(volume.id)?.isMissing === true)
-    throw new DavitError("conflict", `${prefix}: its current data is gone, so they may be all that is left`, {
+    throw new DavitError("conflict", `${prefix}: its current data is gone, so the old data may be all that is left`, {
       hint: "davit status shows how to get the data back",
     });
 }
@@ -176,7 +176,7 @@ function checkNoRunningTask(state: State, { name }: Volume, nodeIds: readonly No
       desired === "running" && volumes.includes(name) && nodeIds.some((id) => id === nodeId),
   );
   if (task === undefined) return;
-  throw new DavitError("in_use", `cannot delete the old copies of ${name}: ${taskName(task, state)} uses one of them`, {
+  throw new DavitError("in_use", `cannot delete the old data of ${name}: ${taskName(task, state)} uses it`, {
     hint: `compare the copies in davit volume ls, and choose one: davit volume use ${name} --node NODE`,
   });
 }

@@ -27,5 +27,5 @@ test("a move that may delete an old copy is refused if another of its volumes ha
     }),
     new DavitError("conflict", "no space"),
   );
-  expect(() => shop.run(command)).toThrow("the old copy on that node takes up space");
+  expect(() => shop.run(command)).toThrow("the old data on that node takes up space");
 });

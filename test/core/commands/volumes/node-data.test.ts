@@ -112,7 +112,7 @@ describe("volume forget", () => {
     shop.settle();
     shop.world.lose(shop.other);
     shop.forget();
-    expect(shop.place).toContain("1 node has an old copy of volume data");
+    expect(shop.place).toContain("1 node has old data of volume data");
     shop.forget(shop.dataNode);
     expect(shop.place).toBe(shop.dataNode);
   });

@@ -296,7 +296,7 @@ test("a backup of a volume's outdated data is refused, even if the user names th
   const shop = new ShopWithBackups();
   copyToOtherNode(shop);
   expect(() => shop.run(backUpVolume({ ref: "data", node: shop.other, worldOf: shop.worldOf }))).toThrow(
-    "has only an old copy or the second copy",
+    "has only old data or the second copy",
   );
 });
 
@@ -328,7 +328,7 @@ test("a volume restore with --delete-previous is refused on a node that has only
   const shop = new ShopWithBackups();
   copyToOtherNode(shop);
   shop.world.lose(shop.dataNode);
-  expect(() => requestRestore(shop, { node: shop.other, deletePrevious: true })).toThrow("would delete an old copy");
+  expect(() => requestRestore(shop, { node: shop.other, deletePrevious: true })).toThrow("would delete old data");
 });
 
 test("after a node is removed with a volume's data, the volume owns no backup repository and is marked as reset to empty", () => {

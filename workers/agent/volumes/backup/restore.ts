@@ -127,7 +127,7 @@ async function ensureDiskSpace(
   const remedy =
     bytes - holeBytes <= availableBytes
       ? "The installed restic restores sparse files at their full size: install restic 0.15 or newer as /usr/local/bin/restic"
-      : "Free some space there; davit volume prune deletes old copies";
+      : "Free some space there; davit volume prune deletes old data";
   const alternative = fitsAfterDeletion
     ? ". Or scale the volume's services to 0 and add --delete-previous, which permanently deletes the volume's current data on that node"
     : "";
@@ -143,7 +143,7 @@ async function checkReadable(restic: Restic, id: string, folder: string): Promis
   if (result.exitCode !== 0)
     throw new DavitError(
       "conflict",
-      `backup ${id} cannot be read completely, so --delete-previous does not delete the present data: ${resticError(result).message}`,
+      `backup ${id} cannot be read completely, so --delete-previous does not delete the current data: ${resticError(result).message}`,
     );
 }
 

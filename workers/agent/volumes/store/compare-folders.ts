@@ -58,7 +58,7 @@ export async function breakHardLinksBetween(previousPath: string, nextPath: stri
   if (paths.length === 0) return;
   const bytes = sizesByInode.values().reduce((sum, size) => sum + size, 0);
   await checkSpace(previousPath, { bytes, inodes: sizesByInode.size });
-  const errorPrefix = "cannot keep the earlier copy";
+  const errorPrefix = "cannot keep the second copy as old data";
   const options = "--archive --hard-links --acls --xattrs --numeric-ids --sparse --ignore-times --no-implied-dirs";
   const rsyncArgv = ["rsync", ...options.split(" "), "--from0", "--files-from=-", `${nextPath}/`, `${previousPath}/`];
   await runProgramOrThrow(errorPrefix, rsyncArgv, { input: [Buffer.from(paths.join(""), "latin1")] });
@@ -78,5 +78,5 @@ async function forEachFile(previousPath: string, nextPath: string, visit: (pair:
   };
   const findArgv = ["find", previousPath, "-type", "f", "-printf", String.raw`%P\0`];
   const output = recordSplitter(async (paths) => void (await Promise.all(paths.map(visitPath))));
-  await runProgramOrThrow("cannot list the files of the earlier copy", findArgv, { output });
+  await runProgramOrThrow("cannot list the files of the second copy", findArgv, { output });
 }

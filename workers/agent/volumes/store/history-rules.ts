@@ -103,7 +103,7 @@ function deletedError(volume: string): DavitError {
 export function noDataFolderError(volume: string): DavitError {
   return new DavitError(
     "conflict",
-    `volume ${volume} has no data folder on this node. If an import, a restore or a move was interrupted, davit volume ls lists the earlier data as ${volume}.replaced-ID`,
+    `volume ${volume} has no data folder on this node. If an import, a restore or a move was interrupted, davit volume ls lists the old data as ${volume}.replaced-ID`,
     { hint: "bring that data back with davit volume use, or see the other ways in davit status" },
   );
 }
@@ -117,8 +117,9 @@ export function recreatedError(volume: string): DavitError {
 }
 
 function supersededError(volume: string, { role, supersededBy }: DataHistory): DavitError {
-  const successor = supersededBy?.node === undefined ? "" : `, which the data on ${supersededBy.node} has superseded`;
-  const description = role === "replica" ? "only a second copy" : `an old copy${successor}`;
+  const successor =
+    supersededBy?.node === undefined ? "" : `, and the data on ${supersededBy.node} has taken its place`;
+  const description = role === "replica" ? "only a second copy" : `old data${successor}`;
   return new DavitError("conflict", `volume ${volume} on this node is ${description}`, {
     hint: `see its copies with davit volume ls, and choose one with davit volume use ${volume} --node NODE`,
   });

@@ -9,8 +9,7 @@ import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { availableSpace } from "../space.ts";
 import { isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
 
-export const FREE_SPACE_HINT =
-  "free some space on that node, or use another one. davit volume prune deletes old copies";
+export const FREE_SPACE_HINT = "free some space on that node, or use another one. davit volume prune deletes old data";
 
 /** Rejects with `conflict` if the volume does not exist, or if its data is not in Docker's own folder. */
 export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string): Promise<string> {
