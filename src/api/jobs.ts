@@ -19,6 +19,7 @@ import type { Actor } from "./context.ts";
 import { isHistoryQuery, type LogSubject, logStream, lookUpOrFallback } from "./logs/log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/jobs.ts";
+import { mayFitSoon } from "./unplaced-tasks.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -157,7 +158,10 @@ export function jobProgress(
   const { completed, wanted: requiredCompletions } = runView(world, lastRun);
   const counts = { desired: requiredCompletions, healthy: completed, updated: completed };
   if (lastRun.state === "running")
-    return { ...counts, ...activeRunProgress(world, lastRun, tasks, `${completed} of ${requiredCompletions}`) };
+    return {
+      ...counts,
+      ...activeRunProgress(world, service, lastRun, tasks, `${completed} of ${requiredCompletions}`),
+    };
   const ok = lastRun.state === "succeeded";
   const message = `run ${lastRun.number} ${lastRun.state}${lastRun.message === "" ? "" : `: ${lastRun.message}`}`;
   const result = lastRun.state === "cancelled" ? ({ result: "cancelled" } as const) : {};
@@ -196,6 +200,7 @@ function isRunRequested({ state }: World, { id, job }: Service): boolean {
 
 function activeRunProgress(
   world: World,
+  service: Service,
   run: JobRun,
   tasks: readonly Task[],
   completedText: string,
@@ -206,7 +211,7 @@ function activeRunProgress(
   if (unscheduledTask !== undefined && !hasPlacedTask)
     return {
       state: "unplaceable",
-      done: true,
+      done: !mayFitSoon(world, currentVersion(world.state, service).spec.template, activeTasks),
       ok: false,
       message: `${taskName(unscheduledTask, world.state)}: ${unscheduledTask.waitReason}`,
     };

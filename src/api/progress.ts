@@ -5,12 +5,7 @@ import type { ProgressView } from "../contract/system.ts";
 import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
 import { currentVersion } from "../core/facts/current-version.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
-import {
-  engineDownCondition,
-  isAnyNodeUnresponsive,
-  isAnyWatchdogUntested,
-  isOfflineEdgeNode,
-} from "../core/facts/nodes.ts";
+import { engineDownCondition, isOfflineEdgeNode } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
 import { formatPorts } from "../core/facts/served-ports.ts";
@@ -34,10 +29,10 @@ import type { Rollout } from "../core/model/rollout.ts";
 import { isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
-import { nodesForTemplates } from "../core/facts/node-constraints.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
 import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
+import { mayFitSoon } from "./unplaced-tasks.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 import { summarizeService } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
@@ -240,15 +235,7 @@ function serviceOutcome(
   if (permanentFailure !== undefined) return permanentFailure;
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
-    // An unresponsive node is not lost yet, and may still run the task. A task with `onLeaseLost: "stop"` must never
-    // run twice. It needs a node whose watchdog can stop it, and a new agent may still be testing its watchdog.
-    const { template } = summary.version.spec;
-    const nodes = nodesForTemplates(world.state, [template]);
-    const mayFitSoon =
-      activeTasks.some(({ waitsFor }) => waitsFor === "transfer") ||
-      isAnyNodeUnresponsive(world, nodes) ||
-      (template.onLeaseLost === "stop" && isAnyWatchdogUntested(world, nodes));
-    const done = !hasStartingTask(world, summary) && !mayFitSoon;
+    const done = !hasStartingTask(world, summary) && !mayFitSoon(world, summary.version.spec.template, activeTasks);
     return { state: "unplaceable", done, ok: false, message: placementFailure };
   }
   const isRollingBack = service.isRollback && !hasRolloutEnded;

@@ -40,6 +40,17 @@ test("the progress stream of an unschedulable service stays open while nodes are
   expect(progressView(world.world(), "api", false)).toMatchObject({ done: true, ok: true });
 });
 
+test("a command waits for a job's run while nodes are not responding, and fails once they are lost", () => {
+  const world = running();
+  for (const name of ["n1", "n2"]) world.presence.set(asId(name), "silent");
+  world.deploy("check", { kind: "replicated-job", maxConcurrent: 1, completions: 1 }, template());
+  world.run(1_000);
+  expect(progressView(world.world(), "check", false)).toMatchObject({ state: "unplaceable", done: false });
+  for (const name of ["n1", "n2"]) world.presence.set(asId(name), "lost");
+  world.run(1_000);
+  expect(progressView(world.world(), "check", false)).toMatchObject({ state: "unplaceable", done: true });
+});
+
 test("when an update continues despite failures, its progress stream ends with the number of unhealthy tasks", () => {
   const world = running();
   world.broken.add("web:v2");
