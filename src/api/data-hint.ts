@@ -4,7 +4,7 @@
 
 import { folderTiesOf, leavingAdvice, nodeOfPin, type TiedTask, unpinnedLine } from "../core/facts/host-folders.ts";
 import { volumeNames } from "../core/facts/per-replica-volumes.ts";
-import { dataNodesOf } from "../core/facts/tied-nodes.ts";
+import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "../core/facts/copies.ts";
 import { engineDownCondition, nodeName } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
 import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
@@ -76,7 +76,7 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const hints = dataNodesOf(pin).map((nodeId) => hintForNode(world, state.node.get(nodeId), volume, advice));
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
   if (isOnlyReplicaLeft(state, id)) return advice;
-  return pin?.isMissing === true ? recoveryAdvice(view, ageMsOf, { node: view.nodes[0] }) : undefined;
+  return isDataMissing(pin) ? recoveryAdvice(view, ageMsOf, { node: view.nodes[0] }) : undefined;
 }
 
 /**
@@ -101,14 +101,17 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
  * because davit never starts a task on an outdated copy automatically.
  */
 function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: readonly Volume[]): string | undefined {
-  const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));
+  const pins = volumes.map((volume) => {
+    const pin = pinOf(state, volume.id);
+    return { volume, pin, nodeIds: nodesWith(pin, "current") };
+  });
   const pinWithData = pins.find(({ nodeIds }) => nodeIds.length > 0);
   const usableIds = [...state.node.values()]
     .filter(({ id, availability }) => availability === "active" && presence.get(id) === "ready")
     .map(({ id }) => id);
   // For each candidate node, find an unassigned volume that has an outdated copy there.
   const blockingPins = (pinWithData?.nodeIds ?? usableIds).map((nodeId) =>
-    pins.find(({ nodeIds, staleNodeIds }) => nodeIds.length === 0 && staleNodeIds.some((id) => id === nodeId)),
+    pins.find(({ pin, nodeIds }) => nodeIds.length === 0 && copyOn(pin, nodeId, "inactive")),
   );
   const volume = blockingPins[0]?.volume;
   if (volume === undefined || blockingPins.includes(undefined)) return undefined;

@@ -37,6 +37,7 @@ import { toIsoTime, optionalField } from "./view-helpers.ts";
 import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
 import { defaultAcceptedRisk, prepareDeletionCheck } from "./volumes/deletion-guard.ts";
 import { keptVolumesOn } from "./volumes/volume-views.ts";
+import { nodesWith, pinOf } from "../core/facts/copies.ts";
 
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
@@ -453,7 +454,7 @@ function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): Jo
 function removedNodeView(state: State, removed: RemovedNode, lastCleanupError: string): RemovedNodeView {
   const { id, name, address, removedAtMs, cleanup } = removed;
   const volumes = [...state.volume.values()].filter(({ id: volume }) =>
-    state.volumePin.get(volume)?.nodeIds.includes(id),
+    nodesWith(pinOf(state, volume), "current").includes(id),
   );
   return {
     id,

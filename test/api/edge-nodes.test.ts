@@ -6,6 +6,7 @@ import { FakeClock } from "../fakes/fake-clock.ts";
 import { templateFor, withSites } from "../fakes/sites.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { collect, serve, until } from "./serving.ts";
+import { pinFrom } from "../fakes/pins.ts";
 
 async function deployed(constraint: string, clock = new FakeClock()) {
   const serving = await serve({ clock });
@@ -49,7 +50,7 @@ test("the sizes of volumes arrive before the client gives up, although an edge n
   const clock = new FakeClock();
   const { backend, client, world, n1, shop1 } = await deployed("node.site == *", clock);
   world.volume("data");
-  world.state.volumePin.set("data", { id: asId("data"), nodeIds: [n1, shop1] });
+  world.state.volumePin.set("data", pinFrom({ id: asId("data"), nodeIds: [n1, shop1] }));
   let isAsked = false;
   backend.volumeSizes = (id) => {
     isAsked ||= id === shop1;

@@ -10,6 +10,7 @@ import { advanceTask } from "../fakes/model-agents.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, WorldModel } from "../fakes/world-model.ts";
 import { deploy, serve } from "./serving.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 
@@ -38,8 +39,11 @@ test("a service whose task waits on its node for a volume on hold has a problem"
   const { id } = model.live("web")[0] ?? expect.fail("no task");
   model.status(id, { state: "ready", reason: "waits because another node may have newer data of volume data" });
   expect(problemIn(model)).toBeUndefined();
-  for (const pin of model.state.volumePin.values())
-    model.state.volumePin.set(pin.id, { ...pin, conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } });
+  for (const pin of model.state.volumePin.values().map((pin) => listsOf(pin)))
+    model.state.volumePin.set(
+      pin.id,
+      pinFrom({ ...pin, conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } }),
+    );
   expect(problemIn(model)).toMatchObject({ taskId: id, hint: expect.stringContaining("davit volume use data") });
 });
 
@@ -308,7 +312,7 @@ test("when a volume's data was deleted with its node, the hint suggests using th
   model.run(30_000);
   model.availability(n2, "pause");
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
-  model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [n2], wasResetToEmpty: true });
+  model.state.volumePin.set(id, pinFrom({ id, nodeIds: [], staleNodeIds: [n2], wasResetToEmpty: true }));
   model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: n2, snapshotAtMs: model.nowMs });
   model.run(12_000);
   expect(problemIn(model)?.hint).toContain("run davit volume promote data (the second copy on n2");

@@ -8,6 +8,7 @@ import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
 import { confinedTo } from "../api/confined/set-up.ts";
 import { Harness } from "./harness.ts";
 import { mountLogsToo, N1, N2, serveShopWithReplacedData } from "./served-shop.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 const REPLACED = "shop_data.replaced-1";
 
@@ -20,12 +21,12 @@ async function serveDatabase() {
   const { volume, volumePin } = backend.model.state;
   const named = (name: string) => [...volume.values()].find((one) => one.name === name) ?? expect.fail(name);
   const [data, logs, id] = [named("shop_data").id, named("shop_logs").id, asId<"volume">("logs")];
-  const pin = volumePin.get(data) ?? expect.fail("no pin");
-  volumePin.set(logs, { ...pin, id: logs });
+  const pin = listsOf(volumePin.get(data)) ?? expect.fail("no pin");
+  volumePin.set(logs, pinFrom({ ...pin, id: logs }));
   volume.set(id, { ...named(REPLACED), id, name: "shop_logs.replaced-1", originalName: "shop_logs" });
-  volumePin.set(id, { id, nodeIds: [N2] });
+  volumePin.set(id, pinFrom({ id, nodeIds: [N2] }));
   const clientAs = (userAgent: string): DavitClient => createClient({ kind: "socket", socketPath }, { userAgent });
-  const dataNodes = (): string => [data, logs].map((one) => volumePin.get(one)?.nodeIds).join();
+  const dataNodes = (): string => [data, logs].map((one) => listsOf(volumePin.get(one))?.nodeIds).join();
   return { ...serving, pin, clientAs, dataNodes };
 }
 type Database = Awaited<ReturnType<typeof serveDatabase>>;
@@ -54,7 +55,7 @@ const STATES: readonly (readonly [string, string, (database: Database) => unknow
   [
     "has started empty",
     "maybe_last",
-    ({ backend, pin }) => backend.model.state.volumePin.set(pin.id, { ...pin, wasResetToEmpty: true }),
+    ({ backend, pin }) => backend.model.state.volumePin.set(pin.id, pinFrom({ ...pin, wasResetToEmpty: true })),
   ],
   ["is on a lost node", "current_unavailable", ({ backend }) => backend.model.lose(N1)],
   [

@@ -5,6 +5,7 @@ import { asId, type VolumeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { pinFrom } from "../fakes/pins.ts";
 
 export const [N1, N2] = [asId<"node">("n1"), asId<"node">("n2")];
 export const SHOP = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
@@ -20,13 +21,16 @@ export async function serveShop(): Promise<Serving & { readonly id: VolumeId }> 
   serving.backend.run(10_000);
   const [{ id } = expect.fail("no volume")] = model.state.volume.values();
   const staleUsedAtMs = { n2: model.nowMs - 7_200_000 };
-  model.state.volumePin.set(id, {
+  model.state.volumePin.set(
     id,
-    nodeIds: [N1],
-    createdOnNodeIds: [N1],
-    staleNodeIds: [N2],
-    staleUsedAtMs,
-  });
+    pinFrom({
+      id,
+      nodeIds: [N1],
+      createdOnNodeIds: [N1],
+      staleNodeIds: [N2],
+      staleUsedAtMs,
+    }),
+  );
   return { ...serving, id };
 }
 
@@ -35,7 +39,7 @@ export async function serveShopWithReplacedData(): Promise<Serving> {
   const { state } = serving.backend.model;
   const [volume, id] = [state.volume.get(serving.id) ?? expect.fail("no volume"), asId<"volume">("replaced")];
   state.volume.set(id, { ...volume, id, name: "shop_data.replaced-1", originalName: "shop_data" });
-  state.volumePin.set(id, { id, nodeIds: [N2] });
+  state.volumePin.set(id, pinFrom({ id, nodeIds: [N2] }));
   return serving;
 }
 

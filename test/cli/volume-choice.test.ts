@@ -14,6 +14,7 @@ import { commandContext } from "../fakes/command-context.ts";
 import { serviceOf, stackOf, withPerReplicaVolumes } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 test("`volume ls` shows the date of a volume's outdated copy, and `volume use` restarts the running service on that copy", async () => {
   const { backend, client } = await serveShop();
@@ -32,7 +33,7 @@ test("`volume ls` shows the date of a volume's outdated copy, and `volume use` r
 test("`volume ls` lists a node with an old copy once, also if a global service is placed there", async () => {
   const { backend, client, id } = await serveShop();
   const { volumePin } = backend.model.state;
-  volumePin.set(id, { ...volumePin.get(id), id, nodeIds: [N1, N2], tiedNodeIds: [N1] });
+  volumePin.set(id, pinFrom({ ...listsOf(volumePin.get(id)), id, nodeIds: [N1, N2], tiedNodeIds: [N1] }));
   const cli = new Harness({ client, nowMs: backend.model.nowMs });
   await cli.run("volume", "ls");
   expect(cli.stdout).toMatch(/n1 \(used by all services\), n2 \(old data, used [^)]*\) /);
@@ -49,7 +50,7 @@ test("`volume use` fails if no node is given, or if the node has no copy of the 
   backend.model.lose(N2);
   await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach");
   expect(cli.stderr).toContain("n2 does not answer");
-  expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
+  expect(listsOf(backend.model.state.volumePin.get(id))?.nodeIds).toEqual([N1]);
 });
 
 test("`volume use` does not report an unrelated volume that changes its node at the same time", async () => {
@@ -58,10 +59,10 @@ test("`volume use` does not report an unrelated volume that changes its node at 
   backend.run(10_000);
   const { volume, volumePin } = backend.model.state;
   const { id } = [...volume.values()].find(({ name }) => name === "blog_data") ?? expect.fail("no volume");
-  volumePin.set(id, { id, nodeIds: [N1] });
+  volumePin.set(id, pinFrom({ id, nodeIds: [N1] }));
   const racingClient = new Proxy(client, {
     apply: (target, _this, args: readonly unknown[]): unknown => {
-      if (args[0] === "POST /v1/volumes/{ref}/use") volumePin.set(id, { id, nodeIds: [N2] });
+      if (args[0] === "POST /v1/volumes/{ref}/use") volumePin.set(id, pinFrom({ id, nodeIds: [N2] }));
       return Reflect.apply(target, undefined, args);
     },
   });
@@ -83,19 +84,22 @@ test.each(["on different nodes", "both in dispute"])(
     const template = { ...store.template, container: { ...container, mounts } };
     await deploy(client, stackOf("shop", [{ ...store, template }]));
     const logs = [...state.volume.values()].find(({ name }) => name === "shop_logs")?.id ?? expect.fail("no volume");
-    state.volumePin.set(logs, { id: logs, nodeIds: [n3], createdOnNodeIds: [n3], staleNodeIds: [N2] });
+    state.volumePin.set(logs, pinFrom({ id: logs, nodeIds: [n3], createdOnNodeIds: [n3], staleNodeIds: [N2] }));
     if (situation === "both in dispute")
       for (const volume of [id, logs])
-        state.volumePin.set(volume, {
-          id: volume,
-          nodeIds: [],
-          staleNodeIds: [N1, N2],
-          conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] },
-        });
+        state.volumePin.set(
+          volume,
+          pinFrom({
+            id: volume,
+            nodeIds: [],
+            staleNodeIds: [N1, N2],
+            conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] },
+          }),
+        );
     backend.model.lose(n3);
     const cli = new Harness({ client });
     expect(await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach"), cli.stderr).toBe(0);
-    expect([id, logs].map((volume) => state.volumePin.get(volume)?.nodeIds)).toEqual([[N2], [N2]]);
+    expect([id, logs].map((volume) => listsOf(state.volumePin.get(volume))?.nodeIds)).toEqual([[N2], [N2]]);
   },
 );
 
@@ -153,7 +157,7 @@ test("`service rollback` warns if the earlier version mounts another volume", as
 test("`volume use` cancels the deletion of old data on a node that is down, and leaves the current data in use", async () => {
   const { backend, client } = await serveShopWithReplacedData();
   const id = asId<"volume">("replaced");
-  backend.model.state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2] });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [N2], createdOnNodeIds: [N2] }));
   backend.model.lose(N2);
   const cli = new Harness({ client });
   expect(await cli.run("volume", "prune", "shop_data", "--force", "--yes"), cli.stderr).toBe(0);

@@ -6,6 +6,7 @@ import { deploy } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop } from "./served-shop.ts";
+import { pinFrom } from "../fakes/pins.ts";
 
 test("when new volumes are waiting for a host that a restored coordinator does not know, `node confirm-dead` ends their wait", async () => {
   const { backend, client } = await serveShop();
@@ -28,13 +29,16 @@ test("while a volume is on hold, `volume ls` lists the copy that was used last f
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
   state.task.clear();
-  state.volumePin.set(id, {
+  state.volumePin.set(
     id,
-    nodeIds: [N1],
-    staleNodeIds: [N2],
-    staleUsedAtMs: { n1: nowMs - 600_000, n2: nowMs - 180_000 },
-    conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] },
-  });
+    pinFrom({
+      id,
+      nodeIds: [N1],
+      staleNodeIds: [N2],
+      staleUsedAtMs: { n1: nowMs - 600_000, n2: nowMs - 180_000 },
+      conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] },
+    }),
+  );
   backend.sizeOf = (node) => (node === "n1" ? 4_096 : 8_192);
   const cli = new Harness({ client, nowMs });
   await cli.run("volume", "ls");
@@ -48,7 +52,7 @@ test.each(["missing", "diverged"] as const)(
     const { volumePin, volumeReplica } = backend.model.state;
     backend.model.state.taskStatus.clear();
     const conflict = { kind, nodes: ["n1", "n2"], lineages: [] };
-    volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], staleUsedAtMs: { n1: 2_000 }, conflict });
+    volumePin.set(id, pinFrom({ id, nodeIds: [N1], staleNodeIds: [N2], staleUsedAtMs: { n1: 2_000 }, conflict }));
     for (const [node, snapshotAtMs] of Object.entries({ n1: 1_000, n2: 3_000 })) {
       volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs });
       const { hold } = await client("GET /v1/volumes/{ref}", { ref: id });
@@ -61,7 +65,7 @@ test("the hint for a volume on hold names the copy that a task uses, not its sec
   const { backend, client, id } = await serveShop();
   const { volumePin, volumeReplica } = backend.model.state;
   const conflict = { kind: "diverged", nodes: ["n1", "n3"], lineages: [] } as const;
-  volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], staleUsedAtMs: { n1: 2_000 }, conflict });
+  volumePin.set(id, pinFrom({ id, nodeIds: [N1], staleNodeIds: [N2], staleUsedAtMs: { n1: 2_000 }, conflict }));
   volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: 3_000 });
   expect((await client("GET /v1/volumes/{ref}", { ref: id })).hold?.hint).toContain("the one on n1 was used");
 });

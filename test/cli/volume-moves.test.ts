@@ -10,6 +10,7 @@ import { deploy } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop } from "./served-shop.ts";
+import { pinFrom } from "../fakes/pins.ts";
 
 test("moving a volume to a node that has outdated data of it reports that this data is kept, even with --delete-previous if there is enough space", async () => {
   const { client } = await serveShop();
@@ -23,7 +24,7 @@ test("a volume move is refused if outdated data on the target node leaves too li
   const { backend, client, id } = await serveShop();
   const { state } = backend.model;
   const n3 = backend.model.node("n3");
-  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2, n3] });
+  state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2, n3] }));
   backend.refuseMove = () => {
     throw new DavitError("conflict", "not enough disk space", { kind: "no_space_for_both" });
   };
@@ -56,7 +57,7 @@ test("`volume move --delete-previous` does not delete the old copy of another vo
   await deploy(client, stackOf("shop", [{ ...store, template }]));
   backend.run(60_000);
   for (const { id } of state.volume.values())
-    state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2] });
+    state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2] }));
   backend.refuseMove = () => {
     throw new DavitError("conflict", "not enough disk space", { kind: "no_space_for_both" });
   };
@@ -79,7 +80,7 @@ test.each([
     const template = { ...service.template, container: { ...container, mounts } };
     await deploy(client, stackOf("shop", [{ ...service, template }]));
     const { volume, volumePin } = backend.model.state;
-    for (const { id, name } of volume.values()) if (name === "shop_logs") volumePin.set(id, { id, ...logs });
+    for (const { id, name } of volume.values()) if (name === "shop_logs") volumePin.set(id, pinFrom({ id, ...logs }));
     backend.run(20_000);
     expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(command);
   },
@@ -95,7 +96,7 @@ test.each([
     const { state } = backend.model;
     const n3 = backend.model.node("n3");
     state.nodeStatus.set(n3, { ...(state.nodeStatus.get(n3) ?? expect.fail("no status")), protocol: PROTOCOL_VERSION });
-    state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1] });
+    state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1] }));
     state.volumeBackup.set(id, { id, repository: `${repositoryNode}:/srv` });
     expect((await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} })).transfer?.to).toBe(target);
   },

@@ -8,6 +8,7 @@ import { deploy } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop } from "./served-shop.ts";
+import { pinFrom } from "../fakes/pins.ts";
 
 test("`node drain` and `node rm` list the volumes whose second copy is on the node", async () => {
   const { backend, client, id } = await serveShop();
@@ -62,7 +63,7 @@ test("`node rm --volumes` lists the unused volume data that it would delete, and
 test("`node rm --volumes` is refused while a restored coordinator does not know which node has a volume's newest data", async () => {
   const { backend, client, id } = await serveShop();
   const { cluster, volumePin, node } = backend.model.state;
-  volumePin.set(id, { id, nodeIds: [N1] });
+  volumePin.set(id, pinFrom({ id, nodeIds: [N1] }));
   for (const record of cluster.values()) cluster.set(record.id, { ...record, nodesUnreportedSinceRestore: ["n1"] });
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "n2", "--volumes", "--yes")).not.toBe(0);
@@ -79,7 +80,7 @@ test("without a terminal, `node rm --volumes` needs --yes for current data and o
   ]);
   expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
   const [lineage, movedFrom] = [nextLineage("move"), { generation: "move", nodeIds: [N2] }];
-  backend.model.state.volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], lineage, movedFrom });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], staleNodeIds: [N2], lineage, movedFrom }));
   expect(await cli.run("node", "rm", "n2", "--volumes"), cli.stderr).toBe(0);
   expect(await cli.run("node", "rm", "n1", "--volumes", "--yes"), cli.stderr).toBe(0);
 });
@@ -96,7 +97,7 @@ test("without a terminal, `node rm --volumes` needs --yes for current data even 
 
 test("without a terminal, `node rm --volumes` needs --yes for the old copy of a volume that has started empty", async () => {
   const { backend, client, id } = await serveShop();
-  backend.model.state.volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true }));
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
   expect(cli.stderr).toContain("the only data of shop_data");
@@ -177,7 +178,7 @@ test("the advice to use an old copy on a removed node says to add its host first
 
 test("`node rm` names a volume that has separate data on each node", async () => {
   const { backend, client, id } = await serveShop();
-  backend.model.state.volumePin.set(id, { id, nodeIds: [N1, N2] });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [N1, N2] }));
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("node", "rm", "n2");
   expect(cli.stderr).toContain("keeps its own data of shop_data");
@@ -186,7 +187,7 @@ test("`node rm` names a volume that has separate data on each node", async () =>
 test("a node's volumes are measured although one is the old copy of data on a removed node", async () => {
   const { backend, client, id } = await serveShop();
   const [lineage, movedFrom] = [nextLineage("move"), { generation: "move", nodeIds: [N2] }];
-  backend.model.state.volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], lineage, movedFrom });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], staleNodeIds: [N2], lineage, movedFrom }));
   backend.model.state.node.delete(N1);
   const sizes = (await client("GET /v1/volume-sizes")).filter(({ node }) => node === "n2");
   expect(sizes.map(({ isUnreachable }) => isUnreachable)).toEqual([undefined]);

@@ -9,6 +9,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { deploy } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop, SHOP } from "./served-shop.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 test("`volume ls` lists partial data that waits for its deletion on a node that is down", async () => {
   const { backend, client } = await serveShop();
@@ -26,12 +27,15 @@ test("`volume ls` lists partial data that waits for its deletion on a node that 
 
 test("when a volume has no current data, `volume prune` deletes the volume's outdated copies only with --force", async () => {
   const { backend, client, id } = await serveShop();
-  backend.model.state.volumePin.set(id, {
+  backend.model.state.volumePin.set(
     id,
-    nodeIds: [],
-    staleNodeIds: [N1, asId("removed")],
-    hasReplacedData: true,
-  });
+    pinFrom({
+      id,
+      nodeIds: [],
+      staleNodeIds: [N1, asId("removed")],
+      hasReplacedData: true,
+    }),
+  );
   const cli = new Harness({ client, answers: ["n"] });
   await cli.run("volume", "prune", "--yes", "--detach");
   expect(cli.stderr).toContain("it has no current data, so the old data may be all that is left");
@@ -69,7 +73,7 @@ test("if the only other node has an outdated copy, `volume forget` starts the se
   expect(cli.stderr).toContain("it may have started empty after davit volume forget");
   expect(state.volumeDeletion.size).toBe(0);
   await cli.run("volume", "prune", "--yes", "--detach", "--force");
-  expect([state.volumeDeletion.size, state.volumePin.get(id)?.wasResetToEmpty]).toEqual([2, undefined]);
+  expect([state.volumeDeletion.size, listsOf(state.volumePin.get(id))?.wasResetToEmpty]).toEqual([2, undefined]);
 });
 
 test("`volume prune` deletes nothing if the volume's current data became outdated while the command waited for confirmation", async () => {
@@ -78,7 +82,7 @@ test("`volume prune` deletes nothing if the volume's current data became outdate
   const { state } = backend.model;
   vi.spyOn(cli.asked, "push").mockImplementation(() => {
     state.task.clear();
-    return state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] }).size;
+    return state.volumePin.set(id, pinFrom({ id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] })).size;
   });
   expect(await cli.run("volume", "prune", "shop_data", "--detach")).not.toBe(0);
   expect(cli.stderr).toContain("the volumes have changed since they were listed");
@@ -97,7 +101,10 @@ test("`volume ls` says that a failed deletion of volume data will be retried", a
 test("when a volume has started empty and its second copy is then promoted, `volume prune` still keeps the volume's outdated data", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
-  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true });
+  state.volumePin.set(
+    id,
+    pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true }),
+  );
   state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
   backend.model.lose(N1);
   const cli = new Harness({ client });

@@ -10,6 +10,7 @@ import { volumeProblems } from "../../src/core/problems/volumes.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop, serveShopWithReplacedData, SHOP } from "./served-shop.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 test("without a terminal, `volume promote` promotes the volume replica without asking, and says that later writes exist only on the lost node", async () => {
   const { backend, client, id } = await serveShop();
@@ -19,7 +20,7 @@ test("without a terminal, `volume promote` promotes the volume replica without a
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
   expect(cli.stderr).toContain("what was written later is only on n1");
   expect(cli.stderr).toContain("so davit promotes the copy");
-  expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N2]);
+  expect(listsOf(backend.model.state.volumePin.get(id))?.nodeIds).toEqual([N2]);
 });
 
 test("a deploy warns if no second node can hold a volume's replica", async () => {
@@ -44,7 +45,7 @@ test.each(["shop_data", "shop_data.replaced-1"])(
       name: "shop_data.replaced-1",
       originalName: "shop_data",
     });
-    state.volumePin.set(replacedId, { id: replacedId, nodeIds: [N1] });
+    state.volumePin.set(replacedId, pinFrom({ id: replacedId, nodeIds: [N1] }));
     if (ref === "shop_data") await backend.mutate(importVolume({ ref, worldOf: () => backend.world() }));
     else await client("POST /v1/volumes/{ref}/use", { ref, body: {} });
     const [transfer = expect.fail("no transfer")] = state.volumeTransfer.values();
@@ -104,7 +105,10 @@ test("if the second copy's node is the lost one, `volume promote` recommends no 
 test("`volume promote` warns if the second copy is empty, and the advice names it after an older backup", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
-  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], emptyNodeIds: [N2] });
+  state.volumePin.set(
+    id,
+    pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], emptyNodeIds: [N2] }),
+  );
   state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
   state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup: { atMs: nowMs - 9_000, snapshot: "a", bytes: 1 } });
   backend.model.lose(N1);
@@ -141,7 +145,7 @@ test.each([
   backend.run(10_000);
   const cli = new Harness({ client });
   await cli.run("status");
-  expect([state.volumePin.get(id)?.nodeIds, cli.stdout.includes("0a1b2c3d")]).toEqual([[N2], isNamed]);
+  expect([listsOf(state.volumePin.get(id))?.nodeIds, cli.stdout.includes("0a1b2c3d")]).toEqual([[N2], isNamed]);
 });
 
 test("`davit status` and `volume promote` say beforehand that an intact volume goes back to its second copy too", async () => {
@@ -149,12 +153,12 @@ test("`davit status` and `volume promote` say beforehand that an intact volume g
   const { state, nowMs } = backend.model;
   const [volume = expect.fail("no volume"), pin = expect.fail("no pin")] = [
     state.volume.get(id),
-    state.volumePin.get(id),
+    listsOf(state.volumePin.get(id)),
   ];
   const logsId = asId<"volume">("logs");
   state.volume.set(logsId, { ...volume, id: logsId, name: "shop_logs" });
-  state.volumePin.set(logsId, { ...pin, id: logsId });
-  state.volumePin.set(id, { ...pin, isMissing: true });
+  state.volumePin.set(logsId, pinFrom({ ...pin, id: logsId }));
+  state.volumePin.set(id, pinFrom({ ...pin, isMissing: true }));
   state.volumeReplica.set(id, { id, volumeIds: [id, logsId], nodeId: N2, snapshotAtMs: nowMs });
   const cli = new Harness({ client, answers: ["n"] });
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
@@ -169,12 +173,12 @@ test("`volume promote` names the volumes that it has promoted, and not one that 
   const [logsId, blogId] = [asId<"volume">("shop_logs"), asId<"volume">("blog_data")];
   for (const other of [logsId, blogId]) {
     state.volume.set(other, { ...volume, id: other, name: other });
-    state.volumePin.set(other, { id: other, nodeIds: [N1], createdOnNodeIds: [N1] });
+    state.volumePin.set(other, pinFrom({ id: other, nodeIds: [N1], createdOnNodeIds: [N1] }));
   }
   state.volumeReplica.set(id, { id, volumeIds: [id, logsId], nodeId: N2, snapshotAtMs: nowMs });
   state.volumeReplica.set(blogId, { id: blogId, volumeIds: [blogId], nodeId: N2, snapshotAtMs: nowMs - 1_000 });
   backend.model.lose(N1);
-  backend.onChange(() => state.volumePin.set(blogId, { id: blogId, nodeIds: [N2] }));
+  backend.onChange(() => state.volumePin.set(blogId, pinFrom({ id: blogId, nodeIds: [N2] })));
   const cli = new Harness({ client });
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
   expect(cli.stdout).toBe("shop_data is used on n2 from now on\nshop_logs is used on n2 from now on\n");

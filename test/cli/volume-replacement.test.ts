@@ -9,10 +9,11 @@ import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
 import { volumeProblems } from "../../src/core/problems/volumes.ts";
 import { Harness } from "./harness.ts";
 import { mountLogsToo, N1, N2, serveShop, serveShopWithReplacedData } from "./served-shop.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 test("a volume import that may delete the previous data is refused on a node that has only an outdated copy of the volume", async () => {
   const { backend, client, id } = await serveShop();
-  backend.model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [N1, N2], hasReplacedData: true });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [], staleNodeIds: [N1, N2], hasReplacedData: true }));
   const query = { node: "n2", deletePrevious: true, size: 1 };
   await expect(client.importVolume("shop_data", query, (async function* () {})())).rejects.toThrow(
     "would delete old data on n2",
@@ -56,7 +57,7 @@ test("an import fails if the volume has changed to another node during the uploa
   const { state } = backend.model;
   const receiveVolume = backend.receiveVolume.bind(backend);
   backend.receiveVolume = (...upload) => {
-    state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] });
+    state.volumePin.set(id, pinFrom({ id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] }));
     return receiveVolume(...upload);
   };
   const archive = (async function* () {
@@ -69,7 +70,7 @@ test("an import fails if the volume has changed to another node during the uploa
 test("the question of a volume restore gives the backup's age, and says if the data has been replaced since", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
-  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], lineage: nextLineage("imported") });
+  state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1], lineage: nextLineage("imported") }));
   for (const generation of ["earlier", "imported"]) {
     const lastBackup = { atMs: nowMs, snapshot: "a1", bytes: 1, origin: { nodeId: N1, generation } };
     state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
@@ -131,7 +132,7 @@ test("a running service on a paused node is not stopped for an import, a restore
   const { backend, client } = await serveShopWithReplacedData();
   const { state } = backend.model;
   for (const { id } of state.volume.values()) {
-    state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1] });
+    state.volumePin.set(id, pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1] }));
     state.volumeBackup.set(id, { id, repository: "/b" });
   }
   expect(await new Harness({ client }).run("node", "pause", "n1")).toBe(0);
@@ -156,7 +157,7 @@ test("`auto_promote` ends a restore that waits to put a backup on the node of th
   state.node.set(N1, { ...node, confirmedDeadAtMs: nowMs });
   await client("POST /v1/volumes/{ref}/restore", { ref: id, body: { node: "n2" } });
   await backend.mutate(autoPromote(id, () => backend.world(), nowMs));
-  expect([state.volumePin.get(id)?.nodeIds, state.volumeBackup.get(id)?.run]).toEqual([[N2], undefined]);
+  expect([listsOf(state.volumePin.get(id))?.nodeIds, state.volumeBackup.get(id)?.run]).toEqual([[N2], undefined]);
 });
 
 test("after a restore of the coordinator, a newer backup in the same repository counts as the last one", async () => {
@@ -235,7 +236,10 @@ test("an external volume with replaced data stays listed when its stack is remov
 test.each([true, false])("a rejected task does not block `volume adopt` if its volume is gone (%s)", async (isGone) => {
   const { backend, client, id } = await serveShop();
   const { model } = backend;
-  model.state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], ...(isGone && { isMissing: true }) });
+  model.state.volumePin.set(
+    id,
+    pinFrom({ id, nodeIds: [N1], createdOnNodeIds: [N1], ...(isGone && { isMissing: true }) }),
+  );
   for (const task of model.state.task.values()) model.status(task.id, { state: "rejected" });
   const code = await new Harness({ client }).run("volume", "adopt", "shop_data", "--node", "n2");
   const isStillOnN1 = model.state.task.values().some(({ nodeId, desired }) => nodeId === N1 && desired === "running");
@@ -266,6 +270,6 @@ test("a volume that goes back to an old copy along with the named one gets a war
   await cli.run("volume", "use", "shop_logs", "--node", "n2", "--detach");
   expect(cli.stderr).toMatch(/warning: shop_data has gone back to its old data too.*export shop_data --node n1/);
   const { volume, volumePin } = backend.model.state;
-  const givenUp = [...volume.values()].filter(({ id }) => volumePin.get(id)?.givenUpOn !== undefined);
+  const givenUp = [...volume.values()].filter(({ id }) => listsOf(volumePin.get(id))?.givenUpOn !== undefined);
   expect(givenUp.map(({ name }) => name)).toEqual(["shop_data"]);
 });

@@ -19,6 +19,7 @@ import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { tarOf } from "../tar-archive.ts";
 import { Harness } from "./harness.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 /** Adds a node whose agent is new enough to delete data. */
 function join({ model }: Serving["backend"], name: string): NodeId {
@@ -52,7 +53,7 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   backend.run(10_000);
   const [volume] = backend.model.state.volume.values();
   const id = volume?.id ?? asId<"volume">("");
-  backend.model.state.volumePin.set(id, { id, nodeIds: [home], staleNodeIds: [other] });
+  backend.model.state.volumePin.set(id, pinFrom({ id, nodeIds: [home], staleNodeIds: [other] }));
   backend.sizeOf = (node) => {
     if (node === "n2") throw new Error("n2 does not answer");
     return 3 * 1_024 * 1_024;
@@ -172,7 +173,8 @@ test("a volume export warns of files that are in a VOLUME of the image below the
   const { backend, client } = await serveShop();
   backend.archives.set("n1/shop_data", tarOf("touch one"));
   const { volumePin } = backend.model.state;
-  for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, outsidePaths: ["/data/db"] });
+  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
+    volumePin.set(pin.id, pinFrom({ ...pin, outsidePaths: ["/data/db"] }));
   const cli = new Harness({ client });
   expect(await cli.run("volume", "export", "shop_data")).toBe(0);
   expect(cli.stderr).toMatch(/the files in \/data\/db are not in the volume.*the archive lacks them/);
@@ -266,7 +268,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   backend.run(10_000);
   const { volume, volumePin, volumeReplica } = backend.model.state;
   const [id = asId<"volume">("")] = [...volume.values()].map((one) => one.id);
-  const [from = home] = volumePin.get(id)?.nodeIds ?? [];
+  const [from = home] = listsOf(volumePin.get(id))?.nodeIds ?? [];
   const to = from === home ? other : home;
   const cli = new Harness({ client, answers: ["n", "y"], nowMs: backend.model.nowMs });
   expect(await cli.run("volume", "promote", "shop_data")).not.toBe(0);
@@ -280,7 +282,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   });
   // A global service that mounts the volume is also placed on the node of the copy.
   for (const nodeIds of [[from, to], [from]]) {
-    volumePin.set(id, { id, nodeIds, createdOnNodeIds: [from], staleNodeIds: [to] });
+    volumePin.set(id, pinFrom({ id, nodeIds, createdOnNodeIds: [from], staleNodeIds: [to] }));
     expect(await cli.run("volume", "ls")).toBe(0);
     expect(cli.stdout).toContain(`  ${from}, ${to} (second copy, 3 min old)`);
   }
@@ -292,9 +294,9 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   expect(cli.stderr).toContain(
     `the copy of shop_data on ${to} is 3 min old: what was written later is only on ${from}`,
   );
-  expect(volumePin.get(id)?.nodeIds).toEqual([from]);
+  expect(listsOf(volumePin.get(id))?.nodeIds).toEqual([from]);
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
-  expect(volumePin.get(id)).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
+  expect(listsOf(volumePin.get(id))).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
   expect(cli.stdout).toContain(`shop_data is used on ${to} from now on`);
 });
 
@@ -303,9 +305,9 @@ test("after the node with a volume's data is removed, `status` and `volume promo
   const to = join(backend, "n2");
   const { volume, volumePin, volumeReplica } = backend.model.state;
   const [id = asId<"volume">("")] = [...volume.values()].map((one) => one.id);
-  const nodeIds = volumePin.get(id)?.nodeIds ?? [];
+  const nodeIds = listsOf(volumePin.get(id))?.nodeIds ?? [];
   volumeReplica.set(id, { id, volumeIds: [id], nodeId: to, snapshotAtMs: backend.model.nowMs });
-  volumePin.set(id, { id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: [to] });
+  volumePin.set(id, pinFrom({ id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: [to] }));
   backend.model.lose(asId<"node">("n1"));
   const cli = new Harness({ client, answers: ["y", "n", "y"], nowMs: backend.model.nowMs });
   expect(await cli.run("node", "rm", "--force", "n1"), cli.stderr).toBe(0);
@@ -323,7 +325,7 @@ test("after the node with a volume's data is removed, `status` and `volume promo
     "davit volume promote shop_data",
   );
   expect(await cli.run("volume", "promote", "shop_data"), cli.stderr).toBe(0);
-  expect(volumePin.get(id)?.nodeIds).toEqual([to]);
+  expect(listsOf(volumePin.get(id))?.nodeIds).toEqual([to]);
 });
 
 /** Starts a move from n1 to n2 that makes no progress by itself. `failTry` records one failed try. */
@@ -407,8 +409,8 @@ test("while a volume's node is down, `volume prune` keeps the volume's outdated 
   const other = join(backend, "n2");
   const { volume, volumePin, volumeDeletion } = backend.model.state;
   const [data = expect.fail("no volume")] = volume.values();
-  const [home = other] = volumePin.get(data.id)?.nodeIds ?? [];
-  volumePin.set(data.id, { id: data.id, nodeIds: [home], staleNodeIds: [other] });
+  const [home = other] = listsOf(volumePin.get(data.id))?.nodeIds ?? [];
+  volumePin.set(data.id, pinFrom({ id: data.id, nodeIds: [home], staleNodeIds: [other] }));
   const id = asId<"volume">("replaced");
   volume.set(id, { ...data, id, name: "shop_data.replaced-1", originalName: "shop_data" });
   backend.model.lose(home);
@@ -469,7 +471,7 @@ test("when a volume has data on several nodes, `volume import` suggests choosing
   const { backend, client } = await serveShop();
   const { volume, volumePin } = backend.model.state;
   const nodeIds = [asId<"node">("n1"), join(backend, "n2")];
-  for (const { id } of volume.values()) volumePin.set(id, { id, nodeIds });
+  for (const { id } of volume.values()) volumePin.set(id, pinFrom({ id, nodeIds }));
   const cli = new Harness({ client, stdin: tarOf("touch a").toString("latin1") });
   expect(await cli.run("volume", "import", "shop_data")).not.toBe(0);
   expect(cli.stderr).toContain("--node");
@@ -504,7 +506,7 @@ test("`volume promote` refuses a volume replica whose data was deleted from its 
   const cli = new Harness({ client });
   expect(await cli.run("volume", "promote", "shop_data", "--yes")).toBe(4);
   expect(cli.stderr).toContain("cannot promote the copy of shop_data: n2 no longer has shop_data");
-  expect(volumePin.get(id)?.nodeIds).toEqual(["n1"]);
+  expect(listsOf(volumePin.get(id))?.nodeIds).toEqual(["n1"]);
 });
 
 test("`volume import --delete-previous` uploads only a complete archive file, never a pipe, and tells the node how much space the data needs", async () => {
@@ -577,7 +579,8 @@ test("`volume move` reports an abandoned move, even if a sync of the volume's re
 test("a volume's outdated copies cannot be deleted while the volume is being moved", async () => {
   const { backend, client } = await serveMove();
   const { volumePin, volumeDeletion } = backend.model.state;
-  for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, staleNodeIds: [asId("n2")] });
+  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
+    volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [asId("n2")] }));
   const cli = new Harness({ client });
   expect(await cli.run("volume", "prune", "--yes", "--detach")).toBe(0);
   await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow("a transfer");
@@ -670,7 +673,8 @@ test("the old copy on a removed node is not confused with the data of a new node
   const { volumePin, node, removedNode } = backend.model.state;
   const former = { ...(node.get("n1") ?? expect.fail("no node")), id: asId<"node">("old"), removedAtMs: 0 };
   removedNode.set(former.id, former);
-  for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, staleNodeIds: [former.id] });
+  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
+    volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [former.id] }));
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
   expect(cli.stdout).toMatch(/n1, former n1 \(old data\) +[^,]+, \? /);
@@ -691,7 +695,8 @@ test("a volume's outdated data cannot be deleted while a running task uses it", 
   const { backend, client } = await serveShop();
   const { volumePin } = backend.model.state;
   const nodeIds = [join(backend, "n2")];
-  for (const { id } of volumePin.values()) volumePin.set(id, { id, nodeIds, staleNodeIds: [asId("n1")] });
+  for (const { id } of volumePin.values().map((pin) => listsOf(pin)))
+    volumePin.set(id, pinFrom({ id, nodeIds, staleNodeIds: [asId("n1")] }));
   await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow(
     "shop_store.1 uses it",
   );

@@ -30,7 +30,7 @@ class GatedStore implements Pick<Store, "commit"> {
 }
 
 function put(name: string): Change {
-  return { op: "put", kind: "volumePin", record: { id: asId<"volume">(name), nodeIds: [] } };
+  return { op: "put", kind: "volumePin", record: { id: asId<"volume">(name), copies: [] } };
 }
 
 function createQueue(store: GatedStore): { queue: CommitQueue; fatal: DavitError[] } {

@@ -22,17 +22,6 @@ test("translating field names for serialization also renames fields in nested ob
   expect(JSON.stringify(names.toSerialized(order))).toBe(stored);
 });
 
-test("the record that pins a volume to a node is stored with the field names of davit 0.2.0", () => {
-  const stored = '{"id":"v","nodeIds":["a"],"madeOn":["a"],"old":["b"],"isRenewed":true}';
-  const pin = parseRecord("volumePin", stored);
-  expect(pin).toEqual({ id: "v", nodeIds: ["a"], createdOnNodeIds: ["a"], staleNodeIds: ["b"], hasReplacedData: true });
-  expect(serializeRecord("volumePin", pin)).toBe(stored);
-});
-
-test("a stored volume location with the older field `historyNodeId` is read as a `historyNodeIds` list with that one node", () => {
-  expect(parseRecord("volumePin", '{"id":"v","historyNodeId":"a"}')).toEqual({ id: "v", historyNodeIds: ["a"] });
-});
-
 test.each<[RecordKind, object, object]>([
   ["acmeAccount", { encryptedKey: 1 }, { sealedKey: 1 }],
   ["authority", { encryptedKey: 1 }, { sealedKey: 1 }],
@@ -98,7 +87,6 @@ test.each<[RecordKind, object, object]>([
     { targets: [{ requiresClusterOwnership: 1, isKnownToHaveData: 2 }] },
     { copies: [{ isOnlyIfCreated: 1, wasUsed: 2 }] },
   ],
-  ["volumePin", { wasResetToEmpty: 1 }, { isForgotten: 1 }],
   [
     "volumeReplica",
     { failedAttempts: 1, lastError: 2, syncsEmptyVolumes: 3, isSourceAbandoned: 4 },

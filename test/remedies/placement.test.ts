@@ -12,6 +12,7 @@ import { commandContext } from "../fakes/command-context.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 import { expectRemedyEnds, paste, problemOf, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
+import { listsOf, pinFrom } from "../fakes/pins.ts";
 
 const N1 = asId<"node">("n1");
 const DB = { image: "db:v1", volumes: ["/srv/db:/data"] };
@@ -286,7 +287,8 @@ test("a deployment does not take an edit for sent while the node of its volume i
   const deploy = (text: string): Promise<string> =>
     paste(serving, `davit deploy -f ${folderWith({ "a.yaml": compose, "a.conf": text })}/a.yaml -p blog --detach`);
   await deploy("old");
-  for (const pin of state.volumePin.values()) state.volumePin.set(pin.id, { ...pin, createdOnNodeIds: pin.nodeIds });
+  for (const pin of state.volumePin.values().map((pin) => listsOf(pin)))
+    state.volumePin.set(pin.id, pinFrom({ ...pin, createdOnNodeIds: pin.nodeIds }));
   outages.removed();
   const output = await deploy("new");
   expect(output).not.toContain("gets the edited files");

@@ -14,6 +14,7 @@ import { HistoryCluster } from "../coordinator/volumes/history-cluster.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { commandsIn } from "./commands.ts";
 import { expectRemedyEnds, paste, type PasteOptions, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
+import { pinFrom } from "../fakes/pins.ts";
 
 const COPY = { everyMs: 60_000 };
 /** Long enough for the nodes to report their volumes, and for the second copy to be renewed. */
@@ -56,7 +57,7 @@ function keepCopy(cluster: HistoryCluster, originalName: string): void {
   const volume = state.volume.get(cluster.view(originalName).id) ?? expect.fail("no volume");
   const [id, name] = [asId<"volume">(`kept-${originalName}`), `${originalName}.replaced-1a2b3c4d`];
   state.volume.set(id, { ...volume, id, name, originalName, isKeptAfterDataLoss: true, createdAtMs: nowMs });
-  state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2] });
+  state.volumePin.set(id, pinFrom({ id, nodeIds: [N2], createdOnNodeIds: [N2] }));
   cluster.disk("n2").put(name, ["kept"]);
 }
 
@@ -127,7 +128,7 @@ test("the remedy for two copies that were both written chooses the one that was 
   await cluster.write("b");
   const pin = cluster.shop.pin ?? expect.fail("no pin");
   const conflict = { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } as const;
-  cluster.shop.world.state.volumePin.set(pin.id, { ...pin, conflict });
+  cluster.shop.world.state.volumePin.set(pin.id, pinFrom({ ...pin, conflict }));
   await expectRemedyEnds(serving, "volume_on_hold", { ...owner, steps: 3, choice: "volume use" });
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });

@@ -7,6 +7,8 @@ import {
   type NameTranslator,
   type SerializedNames,
 } from "../../src/core/model/serialized-names.ts";
+import { parsePin, serializePin, type StoredPin } from "./stored-pins.ts";
+import type { VolumePin } from "../../src/core/model/volume-pin.ts";
 
 const STORED_NAMES: { readonly [Kind in RecordKind]?: SerializedNames<RecordKinds[Kind]> } = {
   cluster: {
@@ -69,12 +71,6 @@ const STORED_NAMES: { readonly [Kind in RecordKind]?: SerializedNames<RecordKind
     isKeptAfterDataLoss: "isKeptCopy",
     configuredByStack: "settingsStack",
   },
-  volumePin: {
-    createdOnNodeIds: "madeOn",
-    staleNodeIds: "old",
-    hasReplacedData: "isRenewed",
-    wasResetToEmpty: "isForgotten",
-  },
   volumeReplica: {
     snapshotAtMs: "atMs",
     stagedAtMs: "arrivedAtMs",
@@ -116,16 +112,12 @@ const TRANSLATORS = new Map<string, NameTranslator<unknown>>(
 );
 
 export function serializeRecord<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): string {
+  if (kind === "volumePin") return JSON.stringify(serializePin(record as VolumePin));
   return JSON.stringify(TRANSLATORS.get(kind)?.toSerialized(record) ?? record);
 }
 
 export function parseRecord<Kind extends RecordKind>(kind: Kind, text: string): RecordKinds[Kind] {
-  const stored = JSON.parse(text) as object;
-  const json = kind === "volumePin" ? withHistoryNodeList(stored) : stored;
+  const json: unknown = JSON.parse(text);
+  if (kind === "volumePin") return parsePin(json as StoredPin) as RecordKinds[Kind];
   return (TRANSLATORS.get(kind)?.fromSerialized(json) ?? json) as RecordKinds[Kind];
-}
-
-/** Early builds of 0.3.0 stored a single node as `historyNodeId`. */
-function withHistoryNodeList({ historyNodeId, ...pin }: { readonly historyNodeId?: string }): object {
-  return historyNodeId === undefined ? pin : { historyNodeIds: [historyNodeId], ...pin };
 }

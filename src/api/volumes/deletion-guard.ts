@@ -3,7 +3,7 @@
 
 import type { AcceptedRisk, VolumeSizeView } from "../../contract/volumes.ts";
 import type { Command } from "../../core/commands/command.ts";
-import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
+import { createdNodesOf, dataNodesOf } from "../../core/facts/copies.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { checkDeletion, copiesAtRisk, type Deletion } from "../../core/volumes/check-deletion.ts";
@@ -72,7 +72,7 @@ async function findUnavailableData(
   const queries = [...state.node.values()].map(async ({ id: nodeId, name: node }) => {
     const names = volumes.flatMap(({ id, name }) => {
       const pin = state.volumePin.get(id);
-      return dataNodesOf(pin).includes(nodeId) && pin?.createdOnNodeIds?.includes(nodeId) === true ? name : [];
+      return dataNodesOf(pin).includes(nodeId) && createdNodesOf(pin).includes(nodeId) ? name : [];
     });
     if (names.length === 0 || presence.get(nodeId) !== "ready") return [];
     const query = backend.missingVolumes(nodeId, names).catch(() => undefined);

@@ -47,6 +47,7 @@ import { REFUSED_OTHER_BACKUPS } from "../confined/endpoints.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { toIsoTime, optionalField } from "../view-helpers.ts";
+import { nodesWith, pinOf } from "../../core/facts/copies.ts";
 
 export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -250,7 +251,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     };
   });
   const obstacles = [...backupSettingsErrors(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
-  const nodeIds = state.volumePin.get(volume.id)?.nodeIds ?? [];
+  const nodeIds = nodesWith(pinOf(state, volume.id), "current");
   const isOfCurrentData = nodeIds.some((nodeId) => hasSameOriginAsLastBackup(state, volume.id, nodeId));
   const repository = repositoryOf(volume, record);
   const { newerBackup } = record ?? {};

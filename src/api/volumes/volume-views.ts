@@ -1,7 +1,15 @@
 // Builds the API views of volumes.
 
 import { volumeExists } from "../../core/facts/removed-volumes.ts";
-import { nodesUsingVolume } from "../../core/facts/tied-nodes.ts";
+import {
+  copiesWith,
+  holdersOf,
+  isDataMissing,
+  nodesUsingVolume,
+  nodesWith,
+  pinOf,
+  tiedNodesOf,
+} from "../../core/facts/copies.ts";
 import {
   formerServicesOf,
   mountsVolume,
@@ -16,9 +24,9 @@ import { nonTemplateVolumes, perReplicaVolumesOf } from "../../core/facts/per-re
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
 import {
   hasEarlierData,
-  movedFromNodesOf,
-  volumeReplicaOf,
+  oldCopiesOf,
   staleDataNodesOf,
+  volumeReplicaOf,
   writesInOldCopiesOf,
 } from "../../core/facts/volume-replicas.ts";
 import { jobsDelayingTransfer, transferOf } from "../../core/facts/volume-transfers.ts";
@@ -34,6 +42,7 @@ import { answerWithin } from "../answer-within.ts";
 import { toIsoTime, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
+import { withSetFields } from "../../core/model/set-fields.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
@@ -78,8 +87,9 @@ function oldCopiesOnRemovedNodes(
  */
 export function volumeView(state: State, volume: Volume, tasks = runningTasksByVolume(state)): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
-  const { nodeIds: ids = [], tiedNodeIds = [], otherDataNodeIds = [] } = state.volumePin.get(id) ?? {};
-  const staleNodeIds = staleDataNodesOf(state, volume);
+  const pin = pinOf(state, id);
+  const [ids, tied, foreign] = [nodesWith(pin, "current"), tiedNodesOf(pin), nodesWith(pin, "foreign")];
+  const oldNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
@@ -101,29 +111,28 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...optionalField("replica", replica?.slot),
     ...optionalField("folder", volume.folder?.path),
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
-    ...(ids.length > 1 && tiedNodeIds.length > 0 && { tiedTo: tiedNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(ids.length > 1 && tied.length > 0 && { tiedTo: tied.map((nodeId) => nodeName(state, nodeId)) }),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
-    ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
-    ...oldCopiesOnRemovedNodes(state, staleNodeIds),
-    ...(otherDataNodeIds.length > 0 && { otherDataOn: otherDataNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(oldNodeIds.length === 0 ? {} : { oldOn: oldNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
+    ...oldCopiesOnRemovedNodes(state, oldNodeIds),
+    ...(foreign.length > 0 && { otherDataOn: foreign.map((nodeId) => nodeName(state, nodeId)) }),
     ...(originalName === undefined
       ? {}
       : {
           replaced: {
             volume: originalName,
             at: toIsoTime(volume.createdAtMs),
-            ...(state.volumePin.get(id)?.wasBroughtBack !== true &&
-              optionalField("isKeptCopy", volume.isKeptAfterDataLoss)),
+            ...(pin.wasBroughtBack !== true && optionalField("isKeptCopy", volume.isKeptAfterDataLoss)),
           },
         }),
     ...(expiresWithPreview(volume) && { expiresAt: toIsoTime(volume.expiresAtMs) }),
     ...(mayHaveUnknownServices(state, volume) && { mayHaveUnknownServices: true as const }),
     ...dataStateFields(state, volume),
     ...optionalField("replacedData", replacedDataView(state, volume)),
-    ...switchesWithField(state, volume, originalName === undefined ? staleNodeIds : []),
+    ...switchesWithField(state, volume, originalName === undefined ? oldNodeIds : []),
     ...(oldCopyWrites.length > 0 && { oldCopyWrites }),
     ...optionalField("skippedBackup", skippedBackupView(state, volume)),
-    ...optionalField("outsidePaths", state.volumePin.get(id)?.outsidePaths),
+    ...optionalField("outsidePaths", pin.outsidePaths),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),
@@ -151,44 +160,36 @@ function skippedBackupView(state: State, { id }: Volume): VolumeView["skippedBac
   );
 }
 
+type DataStateFields = Pick<
+  VolumeView,
+  "lastUsed" | "hold" | "isMissing" | "missingOn" | "isForgotten" | "noCopyReason" | "emptyOn"
+>;
+
 /**
  * Returns the fields about the state of the volume's data. `lastUsed` says when each node's outdated or conflicting
  * data was last used. `hold` explains why tasks may not use the volume yet. `isMissing` means that the data was deleted
- * outside davit. `noCopyReason` explains why the volume has no standby copy. `volumePin` records which nodes have the
- * data.
+ * outside davit. `noCopyReason` explains why the volume has no standby copy.
  */
-function dataStateFields(
-  state: State,
-  volume: Volume,
-): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "missingOn" | "isForgotten" | "noCopyReason" | "emptyOn"> {
-  const {
-    staleUsedAtMs = {},
-    isMissing,
-    missingOnNodeIds = [],
-    wasResetToEmpty,
-    noReplicaReason,
-    nodeIds = [],
-    staleNodeIds = [],
-    emptyNodeIds = [],
-    conflict,
-  } = state.volumePin.get(volume.id) ?? {};
-  const emptyOn = emptyNodeIds.filter((id) => staleNodeIds.includes(id));
-  const nodeIdsInUse = conflict === undefined ? [] : nodesUsingVolume(state, volume);
-  const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
-    const atMs = staleUsedAtMs[nodeId];
-    if (atMs === undefined) return [];
+function dataStateFields(state: State, volume: Volume): DataStateFields {
+  const pin = pinOf(state, volume.id);
+  const [current, inactive] = [copiesWith(pin, "current"), copiesWith(pin, "inactive")];
+  const nodeIdsInUse = pin.conflict === undefined ? [] : nodesUsingVolume(state, volume);
+  const lastUsed = [...(pin.conflict === undefined ? [] : current), ...inactive].flatMap(({ nodeId, usedAtMs }) => {
+    if (usedAtMs === undefined) return [];
     const isInUse = nodeIdsInUse.includes(nodeId);
-    return [{ node: nodeName(state, nodeId), at: toIsoTime(atMs), ...(isInUse && { isInUse }) }];
+    return [{ node: nodeName(state, nodeId), at: toIsoTime(usedAtMs), ...(isInUse && { isInUse }) }];
   });
-  return {
-    ...(lastUsed.length === 0 ? {} : { lastUsed }),
-    ...(emptyOn.length === 0 ? {} : { emptyOn: emptyOn.map((id) => nodeName(state, id)) }),
-    ...optionalField("hold", volumeBlockReason(state, volume)),
-    ...optionalField("isMissing", isMissing),
-    ...(missingOnNodeIds.length === 0 ? {} : { missingOn: missingOnNodeIds.map((id) => nodeName(state, id)) }),
-    ...optionalField("isForgotten", wasResetToEmpty),
-    ...optionalField("noCopyReason", noReplicaReason),
-  };
+  const emptyOn = inactive.flatMap(({ nodeId, isEmpty }) => (isEmpty ? nodeName(state, nodeId) : []));
+  const missingOn = current.flatMap(({ nodeId, presence }) => (presence === "missing" ? nodeName(state, nodeId) : []));
+  return withSetFields<DataStateFields>({
+    lastUsed: lastUsed.length > 0 && lastUsed,
+    emptyOn: emptyOn.length > 0 && emptyOn,
+    hold: volumeBlockReason(state, volume),
+    isMissing: isDataMissing(pin),
+    missingOn: missingOn.length > 0 && pin.isShared && missingOn,
+    isForgotten: pin.wasResetToEmpty,
+    noCopyReason: pin.noReplicaReason,
+  });
 }
 
 /** Lists the volume's replaced data on nodes that answer, the most recently replaced first. */
@@ -198,7 +199,7 @@ function replacedDataView(state: State, volume: Volume): VolumeView["replacedDat
     .sort((a, b) => b.createdAtMs - a.createdAtMs || a.name.localeCompare(b.name))
     .flatMap((replaced) => {
       const { id, name, createdAtMs } = replaced;
-      const [nodeId] = state.volumePin.get(id)?.nodeIds ?? [];
+      const [nodeId] = nodesWith(pinOf(state, id), "current");
       if (nodeId === undefined || isNodeAway(state, nodeId)) return [];
       const sameMoment = optionalField("sameMoment", sameMomentOf(state, replaced));
       return [{ name, node: nodeName(state, nodeId), at: toIsoTime(createdAtMs), ...sameMoment }];
@@ -211,7 +212,7 @@ function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
   const replica = volumeReplicaOf(state, id);
   if (replica === undefined) return undefined;
   const { nodeId, snapshotAtMs, lastError, volumeIds } = replica;
-  const goneIds = volumeIds.filter((other) => state.volumePin.get(other)?.isMissing === true);
+  const goneIds = volumeIds.filter((other) => isDataMissing(pinOf(state, other)));
   return {
     node: nodeName(state, nodeId),
     ...(snapshotAtMs === undefined ? {} : { at: toIsoTime(snapshotAtMs) }),
@@ -254,8 +255,8 @@ export async function volumeSizes(
   const { state } = backend.world();
   const volumeNamesByNode = new Map<NodeId, string[]>();
   for (const { id, name } of volumes) {
-    const { nodeIds = [], staleNodeIds = [], isMissing } = state.volumePin.get(id) ?? {};
-    for (const nodeId of [...(isMissing === true ? [] : nodeIds), ...staleNodeIds])
+    const pin = pinOf(state, id);
+    for (const nodeId of isDataMissing(pin) ? nodesWith(pin, "inactive") : holdersOf(pin))
       if (state.node.has(nodeId)) volumeNamesByNode.set(nodeId, [...(volumeNamesByNode.get(nodeId) ?? []), name]);
   }
   const unreachable = (nodeId: NodeId, names: readonly string[], message: string): readonly VolumeSizeView[] =>
@@ -303,8 +304,10 @@ async function findContinuedCopies(
   nodeId: NodeId,
 ): Promise<readonly string[]> {
   const { state } = backend.world();
-  const moved = volumes.filter((volume) => wasMovedFrom(state, volume, nodeId));
-  const byCurrentNode = Map.groupBy(moved, ({ id }) => state.volumePin.get(id)?.nodeIds[0]);
+  const moved = volumes.filter((volume) =>
+    oldCopiesOf(state, volume).some((copy) => copy.nodeId === nodeId && copy.cause === "moved"),
+  );
+  const byCurrentNode = Map.groupBy(moved, ({ id }) => nodesWith(pinOf(state, id), "current")[0]);
   const queries = [...byCurrentNode].map(async ([currentNodeId, group]) => {
     if (currentNodeId === undefined || !backend.world().state.node.has(currentNodeId)) return [];
     const names = group.map(({ name }) => name);
@@ -312,13 +315,6 @@ async function findContinuedCopies(
     return await backend.continuedOldCopies(nodeId, currentNodeId, names).catch(() => []);
   });
   return (await Promise.all(queries)).flat();
-}
-
-function wasMovedFrom(state: State, volume: Volume, nodeId: NodeId): boolean {
-  const pin = state.volumePin.get(volume.id);
-  return (
-    pin !== undefined && movedFromNodesOf(pin).includes(nodeId) && staleDataNodesOf(state, volume).includes(nodeId)
-  );
 }
 
 /**

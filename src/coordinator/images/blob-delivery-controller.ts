@@ -19,6 +19,7 @@ import type { Retry } from "../controllers/work-queue.ts";
 import { blobsAtOnce, sendBlob } from "./send-blob.ts";
 import { leaseMsOf } from "../../core/facts/sites.ts";
 import { scaledTimeoutMs } from "../../core/model/lease.ts";
+import { createdNodesOf, pinOf } from "../../core/facts/copies.ts";
 
 const IDLE_INTERVAL_MS = 60_000;
 /**
@@ -125,7 +126,7 @@ function findRequirements(state: State): readonly BlobRequirement[] {
     if (node === undefined || template === undefined || !nodeSupports(state, nodeId, "blobs")) continue;
     const newVolumes = state.volume
       .values()
-      .filter((volume) => !state.volumePin.get(volume.id)?.createdOnNodeIds?.includes(nodeId));
+      .filter((volume) => !createdNodesOf(pinOf(state, volume.id)).includes(nodeId));
     for (const folder of [...storedFoldersOf(template.container), ...initialFoldersOf(newVolumes, template.container)])
       requirements.push({ node, folder, configIds: [] });
     const configIds = [...usedConfigIds([template])].filter(

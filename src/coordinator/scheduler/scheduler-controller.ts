@@ -12,7 +12,7 @@ import type { State } from "../../core/model/world.ts";
 import { type Plan, plan } from "../../core/plan/plan.ts";
 import { stepToChanges, type Step } from "../../core/plan/step.ts";
 import { describeStep, stepToEvent } from "../../core/plan/describe-step.ts";
-import { recordCreatedVolumes } from "../../core/assignments/created-volumes.ts";
+import { recordUsedCopies } from "../../core/volumes/used-copies.ts";
 import type { Random } from "../../ports/random.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { UpToDateServices } from "./up-to-date-services.ts";
@@ -151,7 +151,7 @@ export class SchedulerController extends Controller {
         this.#logMissedChanges(recheckedIds, result, plannedState);
       return result;
     };
-    const volumeChanges = recordCreatedVolumes(state);
+    const volumeChanges = recordUsedCopies(state);
     const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
     const draft = new DraftState(state);
     draft.apply(volumeChanges);

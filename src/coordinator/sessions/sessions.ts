@@ -14,6 +14,7 @@ import { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import { AssignmentsThrottle } from "./assignments-throttle.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
+import { nodesWith } from "../../core/facts/copies.ts";
 
 /**
  * Returns the delay before a connection attempt. Attempt 0 is the first after a disconnect. `jitterFraction`
@@ -343,7 +344,7 @@ export class NodeTaskIndex {
         case "volumePin":
         case "volumeReplica":
         case "volumeBackup":
-          for (const id of state.volumePin.get(key)?.nodeIds ?? []) affectedNodes.add(id);
+          for (const id of nodesWith(state.volumePin.get(key), "current")) affectedNodes.add(id);
           break;
         // Every node's assignments contain the cluster's limits on logs.
         case "cluster":

@@ -20,6 +20,7 @@ import {
   type StagedContent,
 } from "../../core/protocol/volume-store-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
+import { copyOn, holdersOf, pinOf } from "../../core/facts/copies.ts";
 
 export type ActivationClient = Pick<VolumeStoreClient, "assignRole" | "swapInStagedData">;
 
@@ -32,8 +33,9 @@ export async function checkedSourceHistory(
 ): Promise<DataHistory> {
   const errorPrefix = `cannot copy ${volume.name} from ${sourceNode.name}`;
   checkNotBlocked(state, volume, errorPrefix);
-  const { lineage, nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if (!nodeIds.includes(sourceNode.id))
+  const pin = pinOf(state, volume.id);
+  const { lineage } = pin;
+  if (copyOn(pin, sourceNode.id, "current") === undefined)
     throw new DavitError("conflict", `${errorPrefix}: that node no longer holds the volume's current data`);
   const hadHistory = hadHistoryOn(state, volume, sourceNode.id);
   const assignment = {
@@ -41,7 +43,7 @@ export async function checkedSourceHistory(
     isCopied: true,
     ...(lineage && { lineage }),
     ...(hadHistory && { hadHistory }),
-    ...(hadGenerationOn(state.volumePin.get(volume.id), sourceNode.id) && { hadGeneration: true as const }),
+    ...(hadGenerationOn(pin, sourceNode.id) && { hadGeneration: true as const }),
   } as const;
   const history = await store.assignRole(sourceNode, { volume: volume.name, assignment });
   if (lineage === undefined || includesGeneration(history.lineage, lineage.generation)) return history;
@@ -155,10 +157,9 @@ function baseActivateRequest(
   to: Node,
   operationId: string,
 ): Omit<ActivateRequest, "staging" | "content"> {
-  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const replica = volumeReplicaOf(state, volume.id);
   const isReplica = replica?.nodeId === to.id && replica.snapshotAtMs !== undefined;
-  const isRecordedInPin = [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(to.id);
+  const isRecordedInPin = holdersOf(pinOf(state, volume.id)).includes(to.id);
   return {
     volume: volume.name,
     labels: dockerLabelsOf(volume),

@@ -4,7 +4,7 @@
 
 import { recoveryPassword } from "../../auth/recovery-key.ts";
 import { volumesUsingSecret } from "../../core/commands/secret-users.ts";
-import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
+import { dataNodesOf, nodesWith, pinOf } from "../../core/facts/copies.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
 import { claimRepository, checkForeignBackups } from "../../core/commands/volumes/backup-ownership.ts";
 import {
@@ -580,7 +580,7 @@ function hasFailedVerification({ lastBackup, lastFailures }: VolumeBackup): bool
 
 /** Returns a note if other nodes have separate data of the volume, as they do for a global service. */
 function otherNodesNote(state: State, { volume, node }: ReadyBackup): readonly string[] {
-  const otherNodeIds = state.volumePin.get(volume.id)?.nodeIds.filter((id) => id !== node.id) ?? [];
+  const otherNodeIds = nodesWith(pinOf(state, volume.id), "current").filter((id) => id !== node.id);
   const names = otherNodeIds.map((id) => nodeName(state, id)).join(", ");
   return names === "" ? [] : [`the backup has only the data on ${node.name}, not the separate data on ${names}`];
 }

@@ -4,20 +4,19 @@
 // can be half a minute old.
 
 import {
-  recordDataDeleted,
-  recordDeletionFailure,
-  recordMountedByUser,
-  deletionBlocker,
   cancelDeletionOfLastCopy,
+  deletionBlocker,
   isEmptyOrReplaced,
-  keepChangedData,
   keepData,
   keepNewVolume,
   mayBeNewVolume,
   pinOfCurrentData,
+  recordDataDeleted,
+  recordDeletionFailure,
+  recordMountedByUser,
 } from "../../core/commands/volumes/volume-deletions.ts";
 import { isNodeAway } from "../../core/facts/nodes.ts";
-import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
+import { createdNodesOf, dataNodesOf, nodesWith } from "../../core/facts/copies.ts";
 import { changeSinceRequest, type FilesSince } from "../../core/facts/waiting-deletions.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -91,12 +90,12 @@ export class VolumeDeletionController extends Controller {
     const { queue, worldOf } = this.context;
     const pin = pinOfCurrentData(queue.state, volume, target.nodeId);
     const name = queue.state.volume.get(pin?.id ?? "")?.name;
-    if (pin?.createdOnNodeIds === undefined || name === undefined) return [];
+    if (createdNodesOf(pin).length === 0 || name === undefined) return [];
     for (const nodeId of dataNodesOf(pin).filter((id) => worldOf(queue.state).presence.get(id) === "ready")) {
       const inventory = withoutRecreatedVolumes(queue.state, nodeId, await this.#list(nodeId));
       if (inventory?.has(name) !== false && !isEmptyOrReplaced(inventory?.get(name), old, target)) return [];
     }
-    return pin.nodeIds;
+    return nodesWith(pin, "current");
   }
 
   /** Returns why a deletion that has waited no longer applies. */
@@ -110,9 +109,7 @@ export class VolumeDeletionController extends Controller {
       const node = state.node.get(nodeId);
       return node && (await this.#input.filesSince(node, name, sinceMs));
     };
-    const currentNodeId = dataNodesOf(pin).find(
-      (id) => pin?.createdOnNodeIds?.includes(id) === true && !isNodeAway(state, id),
-    );
+    const currentNodeId = dataNodesOf(pin).find((id) => createdNodesOf(pin).includes(id) && !isNodeAway(state, id));
     const current = await measure(currentNodeId, state.volume.get(pin?.id ?? "")?.name);
     const data = await measure(target.nodeId);
     return data && changeSinceRequest(data, current);
@@ -128,7 +125,7 @@ export class VolumeDeletionController extends Controller {
       const nodesWithoutData = await this.#nodesThatLostCurrentData(volume, target, stored);
       if (nodesWithoutData.length > 0) return await this.#keepLastCopy(volume, nodeId, nodesWithoutData);
       const change = stored && (await this.#changeSinceRequest(volume, target));
-      if (change !== undefined) return void (await queue.commit(keepChangedData(volume, nodeId, change)));
+      if (change !== undefined) return void (await queue.commit(keepData(volume, nodeId, change, "given_up")));
       const isStillWanted = queue.state.volumeDeletion.get(volume)?.targets.some((other) => other.nodeId === nodeId);
       if (isStillWanted !== true || deletionBlocker(worldOf(queue.state), volume, target) !== undefined)
         return undefined;

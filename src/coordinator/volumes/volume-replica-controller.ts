@@ -30,6 +30,7 @@ import type { Retry } from "../controllers/work-queue.ts";
 import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
 import type { VolumeReplicaClient } from "./replica-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
+import { nodesWith, pinOf } from "../../core/facts/copies.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /**
@@ -188,7 +189,7 @@ export class VolumeReplicaController extends Controller {
     if (nodeId !== to.id || copiedAtMs === undefined) return;
     for (const volume of volumes) {
       const source = stagedHistories?.find((history) => history.volume === volume.name);
-      const mayOverwrite = state.volumePin.get(volume.id)?.staleNodeIds?.includes(to.id) === true;
+      const mayOverwrite = nodesWith(pinOf(state, volume.id), "inactive").includes(to.id);
       await (source === undefined
         ? this.#input.client.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, mayOverwrite })
         : activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs }));

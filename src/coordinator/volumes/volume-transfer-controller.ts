@@ -30,6 +30,7 @@ import type { Retry } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { VolumeClient } from "./volume-client.ts";
+import { holdersOf, isDataMissing, pinOf } from "../../core/facts/copies.ts";
 
 /**
  * Maximum number of copy passes while the services run. Each pass copies the changes made during the previous pass.
@@ -191,7 +192,7 @@ export class VolumeTransferController extends Controller {
     const volumes = volumesOf(state, move);
     const source = from !== undefined && presence.get(from) === "ready" ? state.node.get(from) : undefined;
     const isOnSource = (volume: Volume): boolean =>
-      source !== undefined && hasData(state, volume, source) && state.volumePin.get(volume.id)?.isMissing !== true;
+      source !== undefined && hasData(state, volume, source) && !isDataMissing(pinOf(state, volume.id));
     if (from === undefined || node === undefined || volumes.every(isOnSource))
       return void (await queue.commit(cancelTransfer(id, reason)));
     const names =
@@ -274,8 +275,7 @@ function volumesOf({ volume }: State, { volumeIds }: Pick<VolumeTransfer, "volum
 
 /** True if the node has current or stale data of this volume. */
 function hasData({ volumePin }: State, { id }: Volume, node: Node): boolean {
-  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = volumePin.get(id) ?? {};
-  return [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id);
+  return holdersOf(volumePin.get(id)).includes(node.id);
 }
 
 function slotsOfMove(state: State, transfer: VolumeTransfer): readonly Slot[] {

@@ -29,6 +29,7 @@ import { bindablePorts } from "../model/published-port.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { portFieldsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
+import { copyOn, createdNodesOf, pinOf } from "../facts/copies.ts";
 
 /** Returns the key of a task's section. */
 export function taskSectionKey(taskId: string): string {
@@ -255,8 +256,9 @@ function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTempl
   const volumes: VolumeAssignment[] = [];
   for (const volume of state.volume.values()) {
     if (!names.has(volume.name)) continue;
-    const { createdOnNodeIds = [], nodeIds = [], lineage } = state.volumePin.get(volume.id) ?? {};
-    const mustExist = volume.external || createdOnNodeIds.includes(nodeId);
+    const pin = pinOf(state, volume.id);
+    const { lineage } = pin;
+    const mustExist = volume.external || createdNodesOf(pin).includes(nodeId);
     const { parts, image } = volume.folder ?? {};
     const hasSubpath = template.container.mounts.some(
       (mount) => mount.kind === "volume" && mount.subpath !== undefined,
@@ -274,11 +276,11 @@ function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTempl
       ...(parts !== undefined && { noCopy: true }),
       // `lineage` identifies the version of the data that the task must get. `hadHistory` makes the agent refuse a
       // volume that Docker has created again. `checksDriver` makes it refuse a volume with another driver or options.
-      ...(lineage !== undefined && nodeIds.includes(nodeId)
+      ...(lineage !== undefined && copyOn(pin, nodeId, "current")
         ? { lineage, otherCopies: otherCopiesOf(state, volume, task) }
         : {}),
       ...(hadHistoryOn(state, volume, nodeId) && { hadHistory: true }),
-      ...(hadGenerationOn(state.volumePin.get(volume.id), nodeId) && { hadGeneration: true }),
+      ...(hadGenerationOn(pin, nodeId) && { hadGeneration: true }),
       ...(volume.checksDriver && { checksDriver: true }),
       ...(isOnHoldFor(state, volume, task) && { isOnHold: true }),
     });

@@ -5,7 +5,7 @@
 import { specOf } from "../facts/current-version.ts";
 import { folderPinsOf, writableHostFolders } from "../facts/host-folders.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { isGlobalService } from "../facts/tied-nodes.ts";
+import { isGlobalService, nodesWith, pinOf } from "../facts/copies.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, Service } from "../model/records.ts";
@@ -98,7 +98,7 @@ function describeEmptyData(state: State, service: Service, old: Node): readonly 
     return [];
   const awaited = isGlobal ? [] : volumesOnlyOn(state, old.id);
   const volumes = [...state.volume.values()]
-    .filter(({ id }) => state.volumePin.get(id)?.nodeIds.includes(old.id))
+    .filter(({ id }) => nodesWith(pinOf(state, id), "current").includes(old.id))
     .filter((volume) => !awaited.includes(volume) && mountsVolume(state, service, volume));
   const places = [...writableHostFolders(spec), ...volumes.map(({ name }) => name)];
   return places.length === 0 ? [] : [`${service.name} (${places.join(", ")})`];

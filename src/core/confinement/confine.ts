@@ -7,7 +7,7 @@
 import type { Command, CommandContext } from "../commands/command.ts";
 import { mountedTogether } from "../facts/volume-users.ts";
 import { currentVersion } from "../facts/current-version.ts";
-import { dataNodesOf } from "../facts/tied-nodes.ts";
+import { dataNodesOf } from "../facts/copies.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { stateAfter } from "../model/draft-state.ts";
 import { DavitError } from "../model/errors.ts";

@@ -2,6 +2,7 @@
 
 import { quoteWord } from "../model/shell-word.ts";
 import type { State } from "../model/world.ts";
+import { nodesWith } from "./copies.ts";
 
 export const ADD_AGAIN_WARNING =
   "That replaces its containers and keeps its volumes, so first deploy the stacks that have changed since the backup";
@@ -21,9 +22,8 @@ export function addAgainCommand(node: {
 
 /** Returns the command that brings back a volume's data on a removed node, unless its host is known to have lost it. */
 export function addDataHostCommand(state: State, volumeId: string): string | undefined {
-  const removed = state.volumePin
-    .get(volumeId)
-    ?.nodeIds.flatMap((id) => state.removedNode.get(id) ?? [])
+  const removed = nodesWith(state.volumePin.get(volumeId), "current")
+    .flatMap((id) => state.removedNode.get(id) ?? [])
     .find(({ hasRejoinedWithoutData }) => hasRejoinedWithoutData !== true);
   if (removed === undefined) return undefined;
   const isNameTaken = state.node.values().some(({ name }) => name === removed.name);

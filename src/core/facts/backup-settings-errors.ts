@@ -2,7 +2,7 @@
 // ls` and `davit status` report them before the first scheduled backup fails. Pure.
 
 import { sftpNodeOf } from "./repository-nodes.ts";
-import { dataNodesOf } from "./tied-nodes.ts";
+import { dataNodesOf } from "./copies.ts";
 import { parseRepository } from "../model/backup-repository.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";

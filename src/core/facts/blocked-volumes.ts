@@ -8,7 +8,7 @@ import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { addAgainCommand } from "./add-again.ts";
 import { isStoredAsLost } from "./nodes.ts";
-import { isMountedByTyingService, nodesUsingVolume } from "./tied-nodes.ts";
+import { copyOn, holdersOf, isMountedByTyingService, nodesUsingVolume, pinOf } from "./copies.ts";
 import { volumeReplicaOf } from "./volume-replicas.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
 
@@ -25,14 +25,12 @@ export function tracksDataHistory(volume: Volume): boolean {
 
 /** Whether the volume's current data is known to have a history on this node. */
 export function hadHistoryOn(state: State, { id }: Volume, nodeId: NodeId): boolean {
-  const { historyNodeIds = [], createdOnNodeIds = [] } = state.volumePin.get(id) ?? {};
-  return historyNodeIds.includes(nodeId) && createdOnNodeIds.includes(nodeId);
+  return copyOn(pinOf(state, id), nodeId, "current")?.hasHistory === true;
 }
 
 /** Whether the node has reported that its data has the volume's current generation. */
 export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boolean {
-  const { reportedData, lineage } = pin ?? {};
-  return reportedData?.nodeId === nodeId && reportedData.generation === lineage?.generation;
+  return copyOn(pin, nodeId, "current")?.dataId !== undefined;
 }
 
 /**
@@ -94,8 +92,7 @@ function unreportedNodesThatMayHaveData(state: State, { id }: Volume): readonly 
 }
 
 export function hasRecordedData(state: State, id: Volume["id"]): boolean {
-  const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
-  return nodeIds.length + staleNodeIds.length > 0;
+  return holdersOf(pinOf(state, id)).length > 0;
 }
 
 /** Returns why the volume is blocked, or undefined if it is not. */
@@ -160,10 +157,10 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
 
 /** The command names the newest copy, or the only one that can be used. Otherwise the user must choose. */
 function chooseCopyAdvice(state: State, volume: Volume): string {
-  const { nodeIds = [], staleNodeIds = [], emptyNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  const copyNodeIds = new Set([...nodeIds, ...staleNodeIds, volumeReplicaOf(state, volume.id)?.nodeId]);
+  const pin = pinOf(state, volume.id);
+  const copyNodeIds = new Set([...holdersOf(pin), volumeReplicaOf(state, volume.id)?.nodeId]);
   const usable = [...state.node.values()]
-    .filter(({ id }) => copyNodeIds.has(id) && !emptyNodeIds.includes(id) && !isStoredAsLost(state, id))
+    .filter(({ id }) => copyNodeIds.has(id) && !copyOn(pin, id, "inactive")?.isEmpty && !isStoredAsLost(state, id))
     .map(({ name }) => name);
   const newest = nodeWithNewestCopy(state, volume);
   const node = usable.find((name) => name === newest || usable.length === 1) ?? "NODE";
@@ -178,13 +175,14 @@ function nodeWithNewestCopy(state: State, volume: Volume): string | undefined {
   const inUse = nodesUsingVolume(state, volume).filter(
     (nodeId) => state.nodeStatus.get(nodeId)?.lastSeenAtMs === undefined,
   );
-  const { staleUsedAtMs = {}, emptyNodeIds = [] } = state.volumePin.get(id) ?? {};
+  const pin = pinOf(state, id);
   const replica = volumeReplicaOf(state, id);
   const [newest, next] = [...state.node.values()]
     .flatMap(({ id: nodeId, name }) => {
-      const recordedMs = nodeId === replica?.nodeId ? replica.snapshotAtMs : staleUsedAtMs[nodeId];
+      const recordedMs =
+        nodeId === replica?.nodeId ? replica.snapshotAtMs : copyOn(pin, nodeId, "current", "inactive")?.usedAtMs;
       const atMs = inUse.includes(nodeId) ? Number.MAX_SAFE_INTEGER : recordedMs;
-      return atMs === undefined || emptyNodeIds.includes(nodeId) ? [] : [{ name, atMs }];
+      return atMs === undefined || copyOn(pin, nodeId, "inactive")?.isEmpty ? [] : [{ name, atMs }];
     })
     .sort((a, b) => b.atMs - a.atMs);
   if (newest === undefined || next === undefined || newest.atMs === next.atMs) return undefined;
@@ -210,8 +208,7 @@ function changedMountReason(state: State, { name }: Volume): VolumeBlockReason |
 export function isOnHoldFor(state: State, volume: Volume, { serviceId, nodeId, boundNodeId }: Task): boolean {
   if (boundNodeId !== undefined) return false;
   if (!state.service.has(serviceId)) return true;
-  const hasStaleData = state.volumePin.get(volume.id)?.staleNodeIds?.some((id) => id === nodeId) === true;
-  return hasStaleData || volumeBlockReason(state, volume) !== undefined;
+  return (copyOn(pinOf(state, volume.id), nodeId, "inactive") ?? volumeBlockReason(state, volume)) !== undefined;
 }
 
 /** Throws an error with the code `conflict` if the volume is blocked. */

@@ -17,7 +17,7 @@ import {
 import { usesHostGateway } from "./host-gateway.ts";
 import { volumeNames } from "./per-replica-volumes.ts";
 import { isOnLostNode } from "./tasks.ts";
-import { isGlobalService } from "./tied-nodes.ts";
+import { isGlobalService } from "./copies.ts";
 
 export type Member = { readonly service: Service; readonly spec: ServiceSpec };
 

@@ -10,7 +10,7 @@ import { findUnmetConstraint } from "./node-constraints.ts";
 import { confinedPatternsOf } from "./confined-stacks.ts";
 import { volumeNames } from "./per-replica-volumes.ts";
 import { type Sidecar, sidecarsByMainId } from "./sidecars.ts";
-import { dataNodesOf, isGlobalService } from "./tied-nodes.ts";
+import { dataNodesOf, isGlobalService } from "./copies.ts";
 import { findImageVolumePin, imageVolumePinsOf, tyingImagePaths } from "./image-volumes.ts";
 
 /** The paths that hold no data of a service. Below some of them there may be data, as in /etc/letsencrypt. */

@@ -5,13 +5,14 @@ import type { OtherCopies } from "../model/assignments.ts";
 import type { Task, Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { volumeReplicaOf } from "./volume-replicas.ts";
+import { nodesWith, pinOf } from "./copies.ts";
 
 export function otherCopiesOf(state: State, volume: Volume, { nodeId, boundNodeId }: Task): OtherCopies {
   // A global service has separate data on each node.
   if (boundNodeId !== undefined) return { nodeIds: [] };
-  const { nodeIds = [], staleNodeIds = [], otherDataNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const nodeIds = nodesWith(pinOf(state, volume.id), "current", "inactive", "foreign");
   const replica = volumeReplicaOf(state, volume.id);
-  const withData = new Set([...nodeIds, ...staleNodeIds, ...otherDataNodeIds, ...(replica ? [replica.nodeId] : [])]);
+  const withData = new Set([...nodeIds, ...(replica ? [replica.nodeId] : [])]);
   const hasBackup = (volume.backup ?? state.volumeBackup.get(volume.id)?.lastBackup) !== undefined;
   // Volumes that are copied together are promoted together.
   const isAutomatic = replica?.volumeIds.some((id) => state.volume.get(id)?.copy?.promoteMs !== undefined) === true;

@@ -4,9 +4,11 @@
 import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
-import type { VolumePin } from "../model/volume-pin.ts";
+import type { InactiveCopy } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
+import { copiesWith, copyOn, isWithoutCurrentCopy, nodesWith, pinOf } from "./copies.ts";
+import { withSetFields } from "../model/set-fields.ts";
 
 /** Why davit does not choose a node with stale data for a move or a replica. */
 export const OLD_COPY_REASON = "it has old data, which davit volume prune deletes";
@@ -24,23 +26,13 @@ export function volumeReplicaOf({ volumeReplica: replicaRecords }: State, id: Vo
   return replicaRecords.get(id) ?? [...replicaRecords.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
-/**
- * Returns the nodes that hold stale data of a volume, except the node with the volume replica. They are listed in
- * `staleNodeIds` of the volume's pin. The pin is the record of where the volume's data is.
- */
-export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
-  const { staleNodeIds = [] } = state.volumePin.get(id) ?? {};
-  const replica = volumeReplicaOf(state, id);
-  return replica === undefined ? staleNodeIds : staleNodeIds.filter((nodeId) => nodeId !== replica.nodeId);
+/** Returns the old data of a volume: its inactive copies, apart from the second copy. */
+export function oldCopiesOf(state: State, { id }: Pick<Volume, "id">): readonly InactiveCopy[] {
+  return copiesWith(pinOf(state, id), "inactive").filter(({ nodeId }) => nodeId !== volumeReplicaOf(state, id)?.nodeId);
 }
 
-/**
- * Returns the nodes whose stale data was left by a move, so that all its writes were copied to the current data. Stale
- * data on other nodes may have writes that exist nowhere else.
- */
-export function movedFromNodesOf({ movedFrom, lineage, staleNodeIds = [] }: VolumePin): readonly NodeId[] {
-  if (movedFrom === undefined || movedFrom.generation !== lineage?.generation) return [];
-  return movedFrom.nodeIds.filter((nodeId) => staleNodeIds.includes(nodeId));
+export function staleDataNodesOf(state: State, volume: Pick<Volume, "id">): readonly NodeId[] {
+  return oldCopiesOf(state, volume).map(({ nodeId }) => nodeId);
 }
 
 type OldCopyWrites = { readonly nodeId: NodeId; readonly sinceMs?: number; readonly untilMs?: number };
@@ -50,20 +42,16 @@ type OldCopyWrites = { readonly nodeId: NodeId; readonly sinceMs?: number; reado
  * reported it. `untilMs` is absent if the reported time of the last use is too old to be exact.
  */
 export function writesInOldCopiesOf(state: State, volume: Pick<Volume, "id">): readonly OldCopyWrites[] {
-  const { givenUpOn = [], staleUsedAtMs = {}, emptyNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  return givenUpOn.flatMap((entry) => {
-    const { nodeId, sinceMs = 0 } = entry;
-    const usedAtMs = staleUsedAtMs[nodeId];
-    if (usedAtMs === undefined || usedAtMs + LAST_USE_UNCERTAINTY_MS <= sinceMs) return [];
-    if (!state.node.has(nodeId) || emptyNodeIds.includes(nodeId)) return [];
-    if (!staleDataNodesOf(state, volume).includes(nodeId)) return [];
-    return usedAtMs > sinceMs ? { ...entry, untilMs: usedAtMs } : entry;
+  return oldCopiesOf(state, volume).flatMap(({ nodeId, cause, sinceMs, usedAtMs, isEmpty }) => {
+    if (cause !== "given_up" || isEmpty || !state.node.has(nodeId)) return [];
+    if (usedAtMs === undefined || usedAtMs + LAST_USE_UNCERTAINTY_MS <= (sinceMs ?? 0)) return [];
+    return withSetFields<OldCopyWrites>({ nodeId, sinceMs, untilMs: usedAtMs > (sinceMs ?? 0) && usedAtMs });
   });
 }
 
 /** Whether the node has a Docker volume with the name of one of these volumes, and with data that is not davit's. */
 export function hasOtherDataOn({ volumePin }: State, volumes: readonly Pick<Volume, "id">[], nodeId: NodeId): boolean {
-  return volumes.some(({ id }) => volumePin.get(id)?.otherDataNodeIds?.includes(nodeId));
+  return volumes.some(({ id }) => copyOn(volumePin.get(id), nodeId, "foreign"));
 }
 
 /** Throws `conflict` if an import or a restore would take the Docker volume of another application away from it. */
@@ -80,8 +68,7 @@ export function checkNoOtherData(
 
 /** Whether the node's data of this volume is stale data or the volume replica. */
 export function hasOnlyStaleOrReplicaData({ volumePin }: State, { id }: Volume, nodeId: NodeId): boolean {
-  const { nodeIds = [], staleNodeIds = [] } = volumePin.get(id) ?? {};
-  return staleNodeIds.includes(nodeId) && !nodeIds.includes(nodeId);
+  return copyOn(volumePin.get(id), nodeId, "current", "inactive")?.role === "inactive";
 }
 
 /**
@@ -106,7 +93,7 @@ export function checkDeletesOnlyCurrentData(
 
 /** Returns the node that currently holds the primary data of the replicated volumes. */
 export function primaryNodeOf({ volumePin }: State, { volumeIds }: VolumeReplica): NodeId | undefined {
-  return volumePin.get(volumeIds[0] ?? "")?.nodeIds[0];
+  return nodesWith(volumePin.get(volumeIds[0] ?? ""), "current")[0];
 }
 
 /**
@@ -124,7 +111,7 @@ export function replicationLagMs(state: State, replica: VolumeReplica, nowMs: nu
  * user promotes that copy or accepts an empty volume.
  */
 export function isOnlyReplicaLeft(state: State, id: VolumeId): boolean {
-  if (state.volumePin.get(id)?.nodeIds.length !== 0) return false;
+  if (!isWithoutCurrentCopy(state, id)) return false;
   const replica = volumeReplicaOf(state, id);
   return replica?.snapshotAtMs !== undefined && replica.isSourceAbandoned !== true && state.node.has(replica.nodeId);
 }

@@ -1,7 +1,7 @@
 // Finds the services that mount a volume. Pure.
 
 import { specOf } from "./current-version.ts";
-import { isGlobalService, isMountedByTyingService } from "./tied-nodes.ts";
+import { holdersOf, isGlobalService, isMountedByTyingService, pinOf } from "./copies.ts";
 import { volumeReplicaOf } from "./volume-replicas.ts";
 import type { Node, Service, Task, Volume } from "../model/records.ts";
 import { asksForNode } from "./node-constraints.ts";
@@ -60,8 +60,7 @@ export function formerServicesOf(state: State, volume: Volume): readonly Service
  */
 export function mayHaveDataOf(state: State, volume: Volume, node: Node): boolean {
   if (node.edge === undefined) return true;
-  const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if ([...nodeIds, ...staleNodeIds, volumeReplicaOf(state, volume.id)?.nodeId].includes(node.id)) return true;
+  if ([...holdersOf(pinOf(state, volume.id)), volumeReplicaOf(state, volume.id)?.nodeId].includes(node.id)) return true;
   return [...state.service.values()].some(
     (service) =>
       mountsVolume(state, service, volume) && asksForNode(state, specOf(state, service).template.placement, node),

@@ -1,100 +1,97 @@
-// Defines a volume's pin: the record of which nodes hold the volume's data. Only volumes on a node's local disk have a
-// pin. Data only.
+// Defines a volume's pin: the list of its copies, each with a node and a role. Only volumes on a node's local disk have
+// a pin. Data only.
 
 import type { Lineage } from "./data-history.ts";
 import type { NodeId, VolumeId } from "./ids.ts";
 import type { ImageVolumes } from "./mounts.ts";
 
+/** Data that the volume's tasks use. A volume has one, unless a global service mounts it: then each node has its own. */
+export type CurrentCopy = {
+  readonly role: "current";
+  /** This may be a removed node whose host still has the data. */
+  readonly nodeId: NodeId;
+  /**
+   * `planned`: no task has run with it yet, so the first one creates it if the node has none. Otherwise it must exist,
+   * and while it is `missing`, tasks fail instead of starting with an empty volume.
+   */
+  readonly presence: "planned" | "present" | "missing";
+  /** In a shared volume: the services that are not global use this copy. Only davit 0.2.0 has left several such copies. */
+  readonly isTied?: true;
+  /**
+   * Set once the node has reported a history for it. A volume without one was then deleted, and created again by Docker.
+   * Otherwise such a volume holds data of davit 0.2.0, or data that a user has supplied.
+   */
+  readonly hasHistory?: true;
+  /**
+   * Set once the node has reported the volume's present generation. If it later has an earlier one, its disk has gone
+   * back in time, as after the restore of a virtual machine's snapshot.
+   */
+  readonly dataId?: string;
+  /** When a task last used it. Only kept during a conflict. */
+  readonly usedAtMs?: number;
+};
+
 /**
- * The location of a pinned volume's data. The control loop writes it at the first placement, and again once a task has
- * run with the volume. Key: the volume's id.
+ * Data on which no task starts unless a user chooses it. It is the second copy if the volume's `VolumeReplica` names its
+ * node, and old data otherwise.
  */
+export type InactiveCopy = {
+  readonly role: "inactive";
+  readonly nodeId: NodeId;
+  /**
+   * `moved`: the present generation began with all of its writes. `given_up`: it was current, and the current data lacks
+   * its writes after `sinceMs`. That time is absent if it is unknown, or if the volume started empty.
+   */
+  readonly cause?: "moved" | "given_up";
+  readonly sinceMs?: number;
+  /** Set if it had no files at its node's last report. */
+  readonly isEmpty?: true;
+  readonly usedAtMs?: number;
+};
+
+/**
+ * Files in a Docker volume of this name that davit has neither created nor used, such as one from Docker Compose. davit
+ * never deletes them.
+ */
+export type ForeignCopy = { readonly role: "foreign"; readonly nodeId: NodeId };
+
+/**
+ * Data of an unknown generation that a node reported to a restored coordinator, while that still waited for other nodes.
+ * If the data is gone by the last answer, this may be the only sign that the remaining copies are not the newest.
+ */
+export type UncheckedCopy = { readonly role: "unchecked"; readonly nodeId: NodeId; readonly lineage: Lineage };
+
+/** A node has one copy of a volume, apart from unchecked ones, and from old data on which a global service is to start. */
+export type Copy = CurrentCopy | InactiveCopy | ForeignCopy | UncheckedCopy;
+
+/** The copies of a volume on the nodes' own disks. Key: the volume's id. */
 export type VolumePin = {
   readonly id: VolumeId;
-  /** The nodes that the volume is pinned to. May include a removed node whose host still has the data. */
-  readonly nodeIds: readonly NodeId[];
-  /**
-   * The nodes in `nodeIds` that have the data of the non-global services. Those services are "tied" to these nodes.
-   * Set once a global service has mounted the volume, because a global service has separate data on each node.
-   * The list has several nodes only if the non-global services ran on several nodes under davit 0.2.0.
-   */
-  readonly tiedNodeIds?: readonly NodeId[];
-  /**
-   * The nodes on which a task has run with the volume, so the volume must exist there. If it is missing on such a node,
-   * tasks fail instead of starting with an empty volume.
-   */
-  readonly createdOnNodeIds?: readonly NodeId[];
-  /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
-  readonly staleNodeIds?: readonly NodeId[];
-  /**
-   * The nodes with files in a Docker volume of this name that davit has neither created nor used, such as one from Docker
-   * Compose. davit never chooses such a node by itself, and never deletes that volume.
-   */
-  readonly otherDataNodeIds?: readonly NodeId[];
-  /**
-   * The nodes whose stale data was left by moves, so that the current data began with all of its writes. Valid only
-   * while `generation` is the current one: any other change of the data starts a new generation.
-   */
-  readonly movedFrom?: { readonly generation: string; readonly nodeIds: readonly NodeId[] };
-  /**
-   * The nodes in `staleNodeIds` whose data was current when it was given up, so that its last writes were not copied.
-   * The current data lacks those after `sinceMs`. That time is absent if it is unknown, or if the volume started empty.
-   */
-  readonly givenUpOn?: readonly { readonly nodeId: NodeId; readonly sinceMs?: number }[];
-  /** Set by a promotion if the last backup was newer than the second copy. Cleared when the data is replaced. */
-  readonly skippedBackup?: { readonly snapshot: string; readonly newerByMs: number; readonly promotedAtMs: number };
-  /**
-   * The history that a node last reported for the current data. If that node later has an earlier generation, its disk
-   * has gone back in time, as after the restore of a virtual machine's snapshot.
-   */
-  readonly reportedData?: { readonly nodeId: NodeId; readonly generation: string; readonly dataId: string };
-  /** The nodes in `staleNodeIds` whose copy had no files when they last reported it. */
-  readonly emptyNodeIds?: readonly NodeId[];
-  /**
-   * Set if the volume's earlier data was abandoned or moved. Ended tasks are then ignored when `createdOnNodeIds` is
-   * updated, because they may have used the earlier data.
-   */
-  readonly hasReplacedData?: true;
+  /** Only `observe`, `makeCurrent`, `discard` and `renameNode` in core/volumes change this list. */
+  readonly copies: readonly Copy[];
+  /** Set once a global service has mounted the volume. */
+  readonly isShared?: true;
   /**
    * Identifies the version (generation) of the current data. Absent until a node has reported the data. Also absent if
    * davit 0.2.0 has changed this record since that report.
    */
   readonly lineage?: Lineage;
+  /** Set while davit cannot tell which copy is the newest. */
+  readonly conflict?: DataConflict;
+  /** Set if earlier data was given up or moved. Ended tasks may have used that, so they prove no copy to be present. */
+  readonly hasReplacedData?: true;
   /**
-   * When a task last used each node's stale data, by node ID. During a conflict, it also has an entry for the current
-   * data.
-   */
-  readonly staleUsedAtMs?: Readonly<Record<string, number>>;
-  /**
-   * The nodes that have reported a history for their current data. If the volume on such a node later has no history
-   * file, the volume was deleted and Docker has created it again. On other nodes, a volume without a history file
-   * holds data of davit 0.2.0, or data that a user has supplied.
-   */
-  readonly historyNodeIds?: readonly NodeId[];
-  /** For a volume of a global service: the nodes in `createdOnNodeIds` that no longer have the volume. */
-  readonly missingOnNodeIds?: readonly NodeId[];
-  /** Set if the volume no longer exists on the node where it was created. */
-  readonly isMissing?: true;
-  /**
-   * Set if a user has let the volume start empty, so that its stale data is all that is left of the earlier contents.
-   * Cleared when other data takes the volume's place, or when the stale data is deleted.
+   * Set if the volume has started empty, so that its old data is all that is left of the earlier contents. Cleared when
+   * other data takes the volume's place, or when the old data is deleted.
    */
   readonly wasResetToEmpty?: true;
+  /** Set by a promotion if the last backup was newer than the second copy. Cleared when the data is replaced. */
+  readonly skippedBackup?: { readonly snapshot: string; readonly newerByMs: number; readonly promotedAtMs: number };
   /** For replaced data: set once it is in use again, if a copy of it has stayed on another node. */
   readonly wasBroughtBack?: true;
   /** The `outsidePaths` that the node with the current data has last reported. */
   readonly outsidePaths?: readonly string[];
-  /**
-   * Data of unknown generations that nodes reported to a restored coordinator, while it still waited for other nodes.
-   * If such data is gone by the last answer, this may be the only sign that the remaining copies are superseded.
-   */
-  readonly earlyCopies?: readonly { readonly nodeId: NodeId; readonly lineage: Lineage }[];
-  /** Set while davit cannot tell which copy is the newest. */
-  readonly conflict?: DataConflict;
-  /**
-   * Explains why no node is suitable for the volume's replica. Set only if the volume should have a replica on a second
-   * node.
-   */
+  /** Why no node is suitable for the second copy that the volume should have. */
   readonly noReplicaReason?: string;
 };
 

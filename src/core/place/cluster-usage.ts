@@ -6,7 +6,7 @@ import { companionGroups, type Member, membersOf } from "../facts/companions.ts"
 import { grantsOf } from "../grants/stack-scope.ts";
 import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
-import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
+import { dataNodesOf, isGlobalService, pinOf, tiedNodesOf } from "../facts/copies.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import { ownValue } from "../model/own-value.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
@@ -70,8 +70,7 @@ export class ClusterUsage {
       this.#usages.set(node.id, this.#emptyUsage(node, new NodeAddresses(node, reservesAddress)));
     for (const volume of state.volume.values()) {
       if (!isNodeLocalVolume(volume) || volume.perReplica === true) continue;
-      const { nodeIds = [], tiedNodeIds, staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-      this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds, ...(tiedNodeIds && { tiedNodeIds }) });
+      this.#pins.set(volume.name, { ...pinOf(state, volume.id), volume });
     }
     for (const status of state.taskStatus.values()) if (hasTerminated(status)) this.#terminated.add(status.id);
     for (const task of state.task.values()) {
@@ -425,7 +424,7 @@ export class ClusterUsage {
     { serviceId, slot }: Pick<PlacementRequest, "serviceId" | "slot">,
   ): readonly NodeId[] {
     const nodeIds = dataNodesOf(pin);
-    if (slot === undefined || (pin.tiedNodeIds?.length ?? 0) < 2) return nodeIds;
+    if (slot === undefined || tiedNodesOf(pin).length < 2) return nodeIds;
     const previous = this.tasksInSlot(serviceId, slot)
       .filter(({ nodeId, volumes }) => volumes.includes(pin.volume.name) && nodeIds.some((id) => id === nodeId))
       .sort((a, b) => b.createdAtMs - a.createdAtMs)[0];
@@ -448,7 +447,7 @@ export class ClusterUsage {
   addVolume(volume: Volume): boolean {
     if (this.#createdVolumes.has(volume.name)) return false;
     this.#createdVolumes.add(volume.name);
-    if (isNodeLocalVolume(volume)) this.#pins.set(volume.name, { volume, nodeIds: [], staleNodeIds: [] });
+    if (isNodeLocalVolume(volume)) this.#pins.set(volume.name, { id: volume.id, copies: [], volume });
     return true;
   }
 

@@ -10,7 +10,7 @@ import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { engineDownCondition } from "../facts/nodes.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
-import { dataNodesOf } from "../facts/tied-nodes.ts";
+import { copyOn, dataNodesOf } from "../facts/copies.ts";
 import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { supports } from "../model/features.ts";
@@ -145,11 +145,11 @@ function checkVolumes(
     );
   if (request.mode.kind === "global" || request.mode.kind === "global-job") return undefined;
   for (const pin of pins) {
-    const { volume, staleNodeIds } = pin;
+    const { volume } = pin;
     const nodeIds = cluster.dataNodesFor(pin, request);
     if (volumeBlockReason(world.state, volume) !== undefined || isOnlyReplicaLeft(world.state, volume.id))
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
-    if (nodeIds.length === 0 && staleNodeIds.includes(node.id))
+    if (nodeIds.length === 0 && copyOn(pin, node.id, "inactive"))
       return failure(`has old data of volume ${volume.name}`, `have old data of volume ${volume.name}`);
     if (nodeIds.length === 0 && hasOtherDataOn(world.state, [volume], node.id))
       return failure(

@@ -3,11 +3,12 @@
 
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import { ownValue } from "../model/own-value.ts";
-import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
+import type { ServiceId, TaskId } from "../model/ids.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { NodeAddresses } from "./node-addresses.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 
 /**
  * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly. Such a
@@ -60,17 +61,8 @@ export type NodeUsage = {
   readonly addresses: NodeAddresses;
 };
 
-/**
- * A volume whose data is on the local disks of `nodeIds`, so that its tasks must run there. A new volume has no node
- * until the first task that uses it is placed. If a global service also mounts the volume, `tiedNodeIds` are the nodes
- * whose data the non-global services use. `staleNodeIds` have outdated data.
- */
-export type PinnedVolume = {
-  readonly volume: Volume;
-  readonly nodeIds: readonly NodeId[];
-  readonly tiedNodeIds?: readonly NodeId[];
-  readonly staleNodeIds: readonly NodeId[];
-};
+/** A volume on the nodes' own disks, whose tasks must run where its data is. A new one has no copies. */
+export type PinnedVolume = VolumePin & { readonly volume: Volume };
 
 /** Describes the requested resources that a node lacks. Returns an empty string if it has them all. */
 export function describeMissingResources(usage: NodeUsage, requested: ResourceAmounts): string {

@@ -14,6 +14,7 @@ import type { ClusterUsage } from "./cluster-usage.ts";
 import { type NodeUsage, reservedFraction, type Score } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
 import { keptDataOf } from "../facts/removed-volumes.ts";
+import { dataNodesOf } from "../facts/copies.ts";
 
 type Strategy = (context: SchedulingContext) => readonly Score[];
 
@@ -68,9 +69,10 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
 
 /** A new volume would start empty anywhere but on the node where a removed volume of its name has left its newest data. */
 function keptDataScores({ world, pins }: SchedulingContext): readonly Score[] {
-  return pins.flatMap(({ volume, nodeIds }) => {
+  return pins.flatMap((pin) => {
+    const { volume } = pin;
     const kept = keptDataOf(world.state, volume.name);
-    if (kept === undefined || nodeIds.length > 0) return [];
+    if (kept === undefined || dataNodesOf(pin).length > 0) return [];
     return {
       name: `lacks the old data of ${volume.name}`,
       scoreOf: ({ node }) => Number(node.id !== kept.nodeIds[0]),

@@ -14,6 +14,7 @@ import { copyState, type MutableState, type State, versionKey, type World } from
 import { ClusterUsage } from "./cluster-usage.ts";
 import { findBetterNode } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
+import { dataNodesOf, pinOf } from "../facts/copies.ts";
 
 /**
  * The maximum number of passes over all tasks. Several passes are needed, because one move can make room for another.
@@ -165,8 +166,7 @@ function immovableReason(state: State, { container, onLeaseLost }: TaskTemplate)
   for (const volume of state.volume.values()) {
     if (!isNodeLocalVolume(volume) || !volumeMounts.some((mount) => mount.volume === declaredVolumeName(volume)))
       continue;
-    if ((state.volumePin.get(volume.id)?.nodeIds.length ?? 0) > 0)
-      return `its volume ${volume.name} is on one node's disk`;
+    if (dataNodesOf(pinOf(state, volume.id)).length > 0) return `its volume ${volume.name} is on one node's disk`;
   }
   const writableMount = volumeMounts.find((mount) => !mount.readOnly);
   return writableMount === undefined

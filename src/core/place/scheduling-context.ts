@@ -5,7 +5,7 @@ import { type FolderTie, folderTiesOf } from "../facts/host-folders.ts";
 import { engineDownCondition, isLost } from "../facts/nodes.ts";
 import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { isOnShuttingDownNode, isOnLostNode } from "../facts/tasks.ts";
-import { dataNodesOf } from "../facts/tied-nodes.ts";
+import { dataNodesOf } from "../facts/copies.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";

@@ -72,7 +72,8 @@ export function targetNodeProblem(
   to: NodeId,
 ): string | undefined {
   const state = copyState(world.state);
-  for (const id of volumeIds) state.volumePin.set(id, { id, nodeIds: [to] });
+  for (const id of volumeIds)
+    state.volumePin.set(id, { id, copies: [{ role: "current", nodeId: to, presence: "planned" }] });
   for (const { id, volumeIds: transferredIds } of world.state.volumeTransfer.values())
     if (transferredIds.some((volume) => volumeIds.includes(volume))) state.volumeTransfer.delete(id);
   const movingVolumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);

@@ -3,7 +3,7 @@
 
 import { folderPinsOf, isOnNetwork, isPinOf, pinSlotOf, writableHostFolders } from "../facts/host-folders.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { tiesVolumes } from "../facts/tied-nodes.ts";
+import { tiesVolumes } from "../facts/copies.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { Change, Service } from "../model/records.ts";
 import type { FolderPin } from "../model/volume-pin.ts";

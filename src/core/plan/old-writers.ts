@@ -3,7 +3,7 @@
 // uses a stale copy of the new task's volume, or the service was removed and deployed again. Pure.
 
 import { volumeNames } from "../facts/per-replica-volumes.ts";
-import { isGlobalService } from "../facts/tied-nodes.ts";
+import { isGlobalService, nodesWith, tiedNodesOf } from "../facts/copies.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
 import type { Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -21,12 +21,14 @@ export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, re
  */
 function usesStaleVolumeData(usage: ClusterUsage, old: Task, { template, slot, mode }: PlacementRequest): boolean {
   const shared = volumeNames(template, slot).filter((name) => old.volumes.includes(name));
-  // A task of a global service uses the data on its own node, so every node with data counts (`nodeIds`). Other
-  // services use only the data on `tiedNodeIds`.
+  // A task of a global service uses the data on its own node, so every current copy counts.
   const isGlobal = old.boundNodeId !== undefined || isGlobalService({ mode });
   return usage
     .pinnedVolumesOf(shared)
-    .some(({ nodeIds, tiedNodeIds = nodeIds }) => !(isGlobal ? nodeIds : tiedNodeIds).some((id) => id === old.nodeId));
+    .some(
+      (pin) =>
+        !(pin.isShared && !isGlobal ? tiedNodesOf(pin) : nodesWith(pin, "current")).some((id) => id === old.nodeId),
+    );
 }
 
 function isFromRemovedServiceOfSameName(state: State, old: Task, { serviceId, slot }: PlacementRequest): boolean {

@@ -2,7 +2,6 @@
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
 import { volumeNames } from "../facts/per-replica-volumes.ts";
-import { pinAfterPlacement } from "../facts/tied-nodes.ts";
 import { hasTerminated, awaitsStartOrder } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
 import type { Service, ServiceVersion, StartCause, StopCause, Task } from "../model/records.ts";
@@ -14,6 +13,7 @@ import { requiredPortsField } from "./rollout/required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 import type { Step } from "./step.ts";
 import { type Wait, waitFields } from "./wait.ts";
+import { makeCurrent, placerOf } from "../volumes/make-current.ts";
 
 /**
  * Before a task is stopped, it is removed from the routes. This is the maximum time to wait until all nodes have
@@ -301,11 +301,11 @@ export class PlanBuilder {
     const { usage } = this.view;
     usage.allocate(task, nodeId);
     for (const pin of usage.pinnedVolumesOf(task.volumes)) {
-      const next = pinAfterPlacement(pin, service, nodeId);
+      const [{ volume }, by] = [pin, placerOf(service)];
+      const next = makeCurrent(pin, [nodeId], { kind: "placed", by });
       if (next === pin) continue;
-      const { volume, tiedNodeIds } = next;
-      this.steps.push({ kind: "pin", volumeId: volume.id, nodeId, ...(tiedNodeIds && { tiedNodeIds }) });
-      usage.pin(next);
+      this.steps.push({ kind: "pin", volumeId: volume.id, nodeId, by });
+      usage.pin({ ...next, volume });
     }
   }
 }

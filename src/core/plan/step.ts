@@ -24,6 +24,9 @@ import { saveFolderPins } from "./folder-pins.ts";
 import { withoutWaitFields, type Wait, waitFields } from "./wait.ts";
 import type { ImageVolumes } from "../model/mounts.ts";
 import { saveImageVolumePins } from "./image-volume-pins.ts";
+import { makeCurrent, type Placer } from "../volumes/make-current.ts";
+import { pinOf } from "../facts/copies.ts";
+import { putPin } from "../volumes/copy-list.ts";
 
 export type Step =
   /** Creates a task, placed or waiting. `volumes` are the per-replica volumes that are created with it. */
@@ -58,16 +61,8 @@ export type Step =
     }
   /** Sets a task's wait reason. An empty reason means that it no longer waits. */
   | ({ readonly kind: "wait"; readonly taskId: TaskId } & Wait)
-  /**
-   * Adds this node to a local volume's pin, the record of the nodes that have the volume's data. If set, `tiedNodeIds`
-   * replaces the pin's list of the nodes that have the data of non-global services.
-   */
-  | {
-      readonly kind: "pin";
-      readonly volumeId: VolumeId;
-      readonly nodeId: NodeId;
-      readonly tiedNodeIds?: readonly NodeId[];
-    }
+  /** Gives a volume a current copy on this node, or ties its services to the one that is there. */
+  | { readonly kind: "pin"; readonly volumeId: VolumeId; readonly nodeId: NodeId; readonly by: Placer }
   /** Notes where replicas write to folders of their hosts. */
   | { readonly kind: "pinFolders"; readonly pins: readonly FolderPin[] }
   | { readonly kind: "pinImageVolumes"; readonly pins: readonly ImageVolumePin[] }
@@ -227,10 +222,8 @@ function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create
   return [...volumeChanges, { op: "put", kind: "task", record: task }];
 }
 
-function pinVolume({ volumeId, nodeId, tiedNodeIds }: Extract<Step, { kind: "pin" }>, state: State): readonly Change[] {
-  const pin = state.volumePin.get(volumeId) ?? { id: volumeId, nodeIds: [] };
-  const record = { ...pin, nodeIds: [...new Set([...pin.nodeIds, nodeId])], ...(tiedNodeIds && { tiedNodeIds }) };
-  return [{ op: "put", kind: "volumePin", record }];
+function pinVolume({ volumeId, nodeId, by }: Extract<Step, { kind: "pin" }>, state: State): readonly Change[] {
+  return [putPin(makeCurrent(pinOf(state, volumeId), [nodeId], { kind: "placed", by }))];
 }
 
 type TaskEditStep = Extract<

@@ -4,7 +4,7 @@
 import { currentVersion } from "../facts/current-version.ts";
 import { folderTiesOf } from "../facts/host-folders.ts";
 import { volumeNames } from "../facts/per-replica-volumes.ts";
-import { dataNodesOf } from "../facts/tied-nodes.ts";
+import { dataNodesOf } from "../facts/copies.ts";
 import type { FailureCause } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { unmetDependency } from "../facts/dependencies.ts";

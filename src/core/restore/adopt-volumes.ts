@@ -2,9 +2,8 @@
 // moved since the backup. No task may start on stale data. Pure.
 
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { tiedNodesOf } from "../facts/tied-nodes.ts";
+import { nodesWith, pinOf, tiedNodesOf } from "../facts/copies.ts";
 import { ChangeSet } from "../commands/change-set.ts";
-import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -18,6 +17,9 @@ import type { State } from "../model/world.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
 import { confinedStacksOf, majorityRoutes, type NodeReports, type ReportedTask } from "./reports.ts";
+import { makeCurrent } from "../volumes/make-current.ts";
+import { observe } from "../volumes/observe.ts";
+import { putPin } from "../volumes/copy-list.ts";
 
 type DriverSettings = Pick<Volume, "driver" | "driverOpts">;
 
@@ -53,9 +55,11 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
       const { id = "", stack } = volumeNamed(draft, volume.name) ?? {};
       const pin = draft.state.volumePin.get(id);
       if (pin === undefined) continue;
-      const isShared = service.mode.kind === "global" || pin.tiedNodeIds !== undefined;
+      const isShared = service.mode.kind === "global" || pin.isShared;
       const newest = isShared ? pin : withNewerLineage(pin, volume, stack === service.stack);
-      const next = withHistoryNode(newest, volume, node.id);
+      // The backup may not know of the history. The task's next assignment would then let it start on a volume that was
+      // deleted and that Docker has created again.
+      const next = volume.hadHistory ? observe(newest, { kind: "used", nodeIds: [node.id], hasHistory: true }) : newest;
       if (next !== pin) draft.apply(putPin(next));
     }
 }
@@ -92,18 +96,9 @@ export function hasSameDriver(first: DriverSettings, second: DriverSettings): bo
  */
 function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment, isOwnVolume: boolean): VolumePin {
   if (lineage === undefined) return pin;
-  if (pin.lineage === undefined || lineage.supersedes.includes(pin.lineage.generation)) return { ...pin, lineage };
-  return isOwnVolume && !includesGeneration(pin.lineage, lineage.generation) ? { ...pin, lineage } : pin;
-}
-
-/**
- * Records that the volume's data has had a history file on the node, which the backup may not know. Otherwise the
- * task's next assignment would let it start on a volume that was deleted and that Docker has created again.
- */
-function withHistoryNode(pin: VolumePin, { hadHistory }: VolumeAssignment, nodeId: NodeId): VolumePin {
-  if (hadHistory !== true) return pin;
-  const withNode = (ids: readonly NodeId[] = []): readonly NodeId[] => [...new Set([...ids, nodeId])];
-  return { ...pin, createdOnNodeIds: withNode(pin.createdOnNodeIds), historyNodeIds: withNode(pin.historyNodeIds) };
+  const isNewer = pin.lineage === undefined || lineage.supersedes.includes(pin.lineage.generation);
+  const isUnrelated = isOwnVolume && !includesGeneration(pin.lineage, lineage.generation);
+  return isNewer || isUnrelated ? observe(pin, { kind: "generation", lineage }) : pin;
 }
 
 function volumeNamed(draft: AdoptionBuilder, name: string): Volume | undefined {
@@ -156,39 +151,17 @@ function ownerOf(name: string, stack: string | undefined): Pick<Volume, "stack" 
   return name.startsWith(`${stack}_`) && fitsOneStack(name) ? { stack, isReconstructed: true } : { isUnclaimed: true };
 }
 
-/**
- * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. The pin is the record of which nodes hold the
- * volume's data. A global service has separate data on each node (`hasDataPerNode`). If one mounts the volume, the
- * pin's `tiedNodeIds` says which of the pinned nodes have the data of the non-global services.
- */
+/** Makes the copies current that tasks use now. A global service has separate data on each node (`hasDataPerNode`). */
 function pinVolume(
   draft: AdoptionBuilder,
   volume: Volume,
   nodesInUse: ReadonlySet<NodeId>,
   hasDataPerNode: boolean,
 ): void {
-  const existing = draft.state.volumePin.get(volume.id);
-  const previousNodeIds = existing?.nodeIds ?? [];
-  const expectedNodeIds = hasDataPerNode ? previousNodeIds : (existing?.tiedNodeIds ?? previousNodeIds);
+  const pin = pinOf(draft.state, volume.id);
+  const expectedNodeIds = pin.isShared && !hasDataPerNode ? tiedNodesOf(pin) : nodesWith(pin, "current");
   if ([...nodesInUse].every((id) => expectedNodeIds.includes(id))) return;
-  const keepsOtherNodes = hasDataPerNode || existing?.tiedNodeIds !== undefined;
-  const tiedNodeIds = hasDataPerNode ? tiedNodesOf(existing ?? { nodeIds: [] }) : [...nodesInUse];
-  const staleNodeIds = keepsOtherNodes ? [] : previousNodeIds.filter((id) => !nodesInUse.has(id));
-  const nodeIds = [
-    ...previousNodeIds.filter((id) => !staleNodeIds.includes(id)),
-    ...[...nodesInUse].filter((id) => !previousNodeIds.includes(id)),
-  ];
-  const createdOnNodeIds = [...new Set([...(existing?.createdOnNodeIds ?? []), ...nodesInUse])].filter((id) =>
-    nodeIds.includes(id),
-  );
-  const allStaleNodeIds = [...new Set([...(existing?.staleNodeIds ?? []), ...staleNodeIds])].filter(
-    (id) => !nodeIds.includes(id),
-  );
-  const tiedNodesField = keepsOtherNodes &&
-    (previousNodeIds.length < 2 || existing?.tiedNodeIds !== undefined) && { tiedNodeIds };
-  draft.apply(
-    putPin({ ...existing, id: volume.id, nodeIds, ...tiedNodesField, createdOnNodeIds, staleNodeIds: allStaleNodeIds }),
-  );
+  draft.apply(putPin(makeCurrent(pin, [...nodesInUse], { kind: "found", by: hasDataPerNode ? "global" : "tying" })));
   // Stop the tasks on nodes with stale data. Otherwise a node that has not reported since the restore would start the
   // task that the backup assigns to it.
   const stopChanges = new ChangeSet();

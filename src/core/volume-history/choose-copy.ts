@@ -9,6 +9,7 @@ import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { DataCopy } from "../volumes/inventory.ts";
+import { copiesWith, copyOn, holdersOf, nodesWith } from "../facts/copies.ts";
 
 export type CopyChoice =
   /** The pin needs no new generation. */
@@ -34,19 +35,19 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
  * histories, because 0.2.0 does not update histories.
  */
 export function checkCopiesAgainstPin(pin: VolumePin, copies: readonly DataCopy[]): CopyChoice {
-  const { nodeIds, staleNodeIds = [], lineage } = pin;
-  const [nodeId] = nodeIds;
+  const { lineage } = pin;
+  const [nodeId] = nodesWith(pin, "current");
   const current = copies.find((copy) => copy.nodeId === nodeId);
   if (current === undefined) return UNCHANGED;
   if (lineage === undefined) return { kind: "use", nodeId: current.nodeId };
   const isInPinLineage = ({ generation }: Lineage): boolean => includesGeneration(lineage, generation);
   const isNewToPinAndPinnedCopy = (other: Lineage): boolean =>
     !isInPinLineage(other) && !includesGeneration(current.history?.lineage, other.generation);
-  // Data on the nodes in `staleNodeIds` is no conflict, unless its history proves that it is newer.
+  // An inactive copy is no conflict, unless its history proves that it is newer.
   const conflictingCopies = copies.filter((copy) =>
     reportedLineages([copy])
       .filter(isNewToPinAndPinnedCopy)
-      .some((other) => !staleNodeIds.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
+      .some((other) => !copyOn(pin, copy.nodeId, "inactive") || other.supersedes.includes(lineage.generation)),
   );
   const isPinnedCopyUnusable = current.history !== undefined && !mayUseData(current.history, lineage);
   const hasGoneBack = hadGenerationOn(pin, current.nodeId) && isBeforeGeneration(current.history, lineage);
@@ -61,19 +62,19 @@ export function checkCopiesAgainstPin(pin: VolumePin, copies: readonly DataCopy[
  * started with an empty volume before such a host joined, so a user must choose. Returns undefined if there is no such data.
  */
 export function checkJoinedCopies(
-  { nodeIds, staleNodeIds = [], lineage }: VolumePin,
+  pin: VolumePin,
   copies: readonly DataCopy[],
   joinedNodes: readonly Pick<Node, "id">[],
 ): CopyChoice | undefined {
   const unknownCopies = copies.filter(
     ({ nodeId, history, labels, isEmpty }) =>
       joinedNodes.some(({ id }) => id === nodeId) &&
-      ![...nodeIds, ...staleNodeIds].includes(nodeId) &&
+      !holdersOf(pin).includes(nodeId) &&
       isEmpty !== true &&
-      (history === undefined ? (labels["davit.cluster"] ?? "") !== "" : lineage === undefined),
+      (history === undefined ? (labels["davit.cluster"] ?? "") !== "" : pin.lineage === undefined),
   );
   if (unknownCopies.length === 0) return undefined;
-  return { kind: "diverged", nodeIds: [...nodeIds, ...unknownCopies.map(({ nodeId }) => nodeId)] };
+  return { kind: "diverged", nodeIds: [...nodesWith(pin, "current"), ...unknownCopies.map(({ nodeId }) => nodeId)] };
 }
 
 /**
@@ -86,20 +87,20 @@ export function findNewestCopy(
   mountingNodeIds: readonly NodeId[],
   nameOf: (id: NodeId) => string,
 ): CopyChoice {
-  const { earlyCopies = [] } = pin;
-  const lineages = [...reportedLineages(copies), ...[pin, ...earlyCopies].flatMap(({ lineage }) => lineage ?? [])];
+  const [current, unchecked] = [nodesWith(pin, "current"), copiesWith(pin, "unchecked")];
+  const lineages = [...reportedLineages(copies), ...[pin, ...unchecked].flatMap(({ lineage }) => lineage ?? [])];
   const newestGenerations = new Set(
     lineages
       .map(({ generation }) => generation)
       .filter((generation) => !lineages.some(({ supersedes }) => supersedes.includes(generation))),
   );
   const isPinCurrent = newestGenerations.size === 0 || newestGenerations.has(pin.lineage?.generation ?? "");
-  const candidates = new Set(isPinCurrent ? pin.nodeIds : []);
+  const candidates = new Set(isPinCurrent ? current : []);
   for (const { nodeId, history } of copies) {
     const isMounted = mountingNodeIds.includes(nodeId);
     // If data has no history and the pin does not list its node, davit 0.2.0 copied the data there after the backup.
-    const isUnlisted = ![...pin.nodeIds, ...(pin.staleNodeIds ?? [])].includes(nodeId) && mountingNodeIds.length === 0;
-    const isPinnedByOldVersion = pin.lineage === undefined && pin.nodeIds.includes(nodeId);
+    const isUnlisted = !holdersOf(pin).includes(nodeId) && mountingNodeIds.length === 0;
+    const isPinnedByOldVersion = pin.lineage === undefined && current.includes(nodeId);
     const isCandidate =
       history === undefined
         ? isMounted || isUnlisted || isPinnedByOldVersion
@@ -116,7 +117,7 @@ export function findNewestCopy(
   if (missingGenerations.length === 0) return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
   const places = [
     ...copies.flatMap(({ history }) => history?.supersededBy ?? []),
-    ...earlyCopies.map((copy) => ({ lineage: copy.lineage, node: nameOf(copy.nodeId) })),
+    ...unchecked.map((copy) => ({ lineage: copy.lineage, node: nameOf(copy.nodeId) })),
   ];
   const names = places.flatMap(({ lineage, node }) => (missingGenerations.includes(lineage.generation) && node) || []);
   return { kind: "missing", nodes: [...new Set(names)].sort() };

@@ -16,6 +16,7 @@ import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
 import type { Inventories } from "../volumes/inventory.ts";
+import { copyOn, nodesWith, pinOf } from "../facts/copies.ts";
 
 export function pendingRoleAssignments(
   state: State,
@@ -36,7 +37,8 @@ function pendingRole(
   nodeId: NodeId,
 ): RoleAssignment | undefined {
   const copyOnNode = inventories.get(nodeId)?.get(volume.name);
-  const { lineage, nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const pin = pinOf(state, volume.id);
+  const [{ lineage }, nodeIds] = [pin, nodesWith(pin, "current")];
   if (copyOnNode === undefined || copyOnNode.isMounted === true || lineage === undefined || !tracksDataHistory(volume))
     return undefined;
   const isBusy = volumeBlockReason(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
@@ -47,7 +49,7 @@ function pendingRole(
     // The volume may have been deleted and created again since the node listed it. The new one must get no history.
     return isNewGeneration(history, lineage) ? { role: "primary", lineage, hadHistory: true } : undefined;
   }
-  if (!staleNodeIds.includes(nodeId)) return undefined;
+  if (copyOn(pin, nodeId, "inactive") === undefined) return undefined;
   const [primaryNodeId] = nodeIds;
   const replica = volumeReplicaOf(state, volume.id);
   if (replica?.nodeId === nodeId && history?.role !== "primary") {

@@ -1,20 +1,22 @@
-// Updates a volume's pin from the inventories (volume lists) that nodes report. The pin records which node has the
-// current data, which nodes have stale data, and whether the data is missing or its copies conflict. Each copy
-// has a history file that names its generation (one decision about which data is current). A lineage is a generation
-// together with the generations that it supersedes. Pure.
+// Updates a volume's pin from the inventories (volume lists) that nodes report: first which copy is current, or that
+// davit cannot tell, and then what is known about each copy. Pure.
 
 import { updateLastBackupOrigin } from "../commands/volumes/kept-backups.ts";
-import { putPin, repin } from "../commands/volumes/node-data.ts";
 import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf, nodeName } from "../facts/nodes.ts";
+import { awaitedHostNames, removedHostNames, unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
 import {
-  awaitedHostNames,
-  hadGenerationOn,
-  removedHostNames,
-  unknownHostsThatMayHaveData,
-} from "../facts/blocked-volumes.ts";
-import { isMountedByTyingService, tiedNodesOf, tiesVolumes, nodesUsingVolume } from "../facts/tied-nodes.ts";
+  copyOn,
+  createdNodesOf,
+  holdersOf,
+  isMountedByTyingService,
+  nodesUsingVolume,
+  nodesWith,
+  pinOf,
+  tiedNodesOf,
+  tiesVolumes,
+} from "../facts/copies.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -31,10 +33,13 @@ import {
   findSuccessor,
   reportedLineages,
 } from "./choose-copy.ts";
-import { copiesOf, type DataCopy, isMissingOnNode } from "../volumes/inventory.ts";
-import { withOtherData } from "./other-data.ts";
+import { copiesOf, type DataCopy } from "../volumes/inventory.ts";
 import { keptDataOf } from "../facts/removed-volumes.ts";
 import type { PinReconcileContext } from "./reconcile-context.ts";
+import { discard } from "../volumes/discard.ts";
+import { makeCurrent, withoutConflict } from "../volumes/make-current.ts";
+import { observe } from "../volumes/observe.ts";
+import { putPin, withFields } from "../volumes/copy-list.ts";
 
 /**
  * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node of
@@ -48,181 +53,132 @@ export function reconcileVolumePin(
   joinedNodes: readonly Node[] = [],
 ): void {
   const { state, inventories, changeSet } = context;
-  const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+  const pin = pinOf(state, volume.id);
   // Ignore copies whose deletion is pending: they may belong to an earlier volume with the same name.
   const deletions = state.volumeDeletion.get(volume.name)?.targets ?? [];
   const copies = copiesOf(inventories, volume.name).filter(
     ({ nodeId }) => !deletions.some((deletion) => deletion.nodeId === nodeId),
   );
-  const mayPinBeWrong = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftoverData(pin, copies);
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
-  const unknownHosts = unknownHostsThatMayHaveData(state, volume);
-  let next = pin;
+  const mayPinBeWrong = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftoverData(pin, copies);
   const isGlobal = isMountedByGlobalService(state, volume);
+  let next: VolumePin;
   if (isGlobal)
-    next = withTieChecked(context, volume, withSeparateData(context, volume, pin, copies), copies, isAfterRestore);
-  // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
-  // host is added again. So the volume stays blocked until the host's data has been compared.
-  else if (!mayPinBeWrong && unknownHosts.length > 0)
-    next = applyChoice(context, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
+    next = withTieChecked(context, volume, withListing(context, volume, pin, copies), copies, isAfterRestore);
   else if (mayPinBeWrong) next = rebuildPin(context, volume, pin, copies, isAfterRestore);
-  else if (pin.nodeIds.length <= 1) {
-    // A conflict between copies stays until a user resolves it.
-    const choice: CopyChoice =
-      pin.conflict === undefined
-        ? (checkJoinedCopies(pin, copies, joinedNodes) ?? checkCopiesAgainstPin(pin, copies))
-        : { kind: "unchanged" };
-    const checked = withChosenDataConfirmed(applyChoice(context, volume, pin, copies, choice), copies);
-    next = withReportedData(withReportedCopies(context, volume, checked, copies), copies);
-    next = withLateCopiesGivenUp(
-      pin,
-      next,
-      copies.filter(({ nodeId }) => joinedNodes.some(({ id }) => id === nodeId)),
-    );
-    // The first generation only gives a name to the data that the volume already has.
-    if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined)
-      for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, {
-        nodeId: choice.nodeId,
-        generation: next.lineage.generation,
-      }))
-        changeSet.addChange(change);
-  }
-  // The pin has several nodes if tasks ran on each of them at a restore. The user chooses a copy by these times.
-  else if (pin.conflict?.kind === "diverged") next = withLastUsedTimes(state, pin, copies);
-  next = withOtherData(context, volume, withOutsidePaths(withKeptDataChecked(state, volume, next), copies));
+  else next = checkPin(context, volume, pin, copies, joinedNodes);
+  next = withForeignCopies(context, volume, withOutsidePaths(withKeptDataChecked(state, volume, next), copies));
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
   else if (pin.conflict === undefined && !mayPinBeWrong && !isGlobal)
-    stopTasksOnNodes(state, changeSet, volume, (id) => pin.staleNodeIds?.includes(id) === true, context.nowMs);
+    stopTasksOnNodes(state, changeSet, volume, (id) => nodesWith(pin, "inactive").includes(id), context.nowMs);
 }
 
-/**
- * A node that first answers long after a restore can bring data that was in use until the node failed. If a user has
- * chosen other data meanwhile, `davit status` must name the writes that this has left behind.
- */
-function withLateCopiesGivenUp(before: VolumePin, pin: VolumePin, lateCopies: readonly DataCopy[]): VolumePin {
-  const newStaleNodeIds = new Set(pin.staleNodeIds).difference(new Set(before.staleNodeIds));
-  const added = lateCopies
-    .filter(({ nodeId, history }) => history?.role === "primary" && newStaleNodeIds.has(nodeId))
-    .map(({ nodeId }) => ({ nodeId }));
-  return pin.conflict === undefined ? { ...pin, givenUpOn: [...(pin.givenUpOn ?? []), ...added] } : pin;
+/** Compares a pin that is up to date with the reports, which can then only reveal a conflict. */
+function checkPin(
+  context: PinReconcileContext,
+  volume: Volume,
+  pin: VolumePin,
+  copies: readonly DataCopy[],
+  joinedNodes: readonly Node[],
+): VolumePin {
+  const { state, changeSet } = context;
+  // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
+  // host is added again. So the volume stays blocked until the host's data has been compared.
+  const unknownHosts = unknownHostsThatMayHaveData(state, volume);
+  if (unknownHosts.length > 0)
+    return applyChoice(context, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
+  // Several copies are current after a global service, or if tasks ran on each of them at a restore.
+  if (nodesWith(pin, "current").length > 1 && pin.conflict?.kind !== "diverged") return pin;
+  // A conflict between copies stays until a user resolves it.
+  if (pin.conflict !== undefined) return withListing(context, volume, pin, copies);
+  const choice = checkJoinedCopies(pin, copies, joinedNodes) ?? checkCopiesAgainstPin(pin, copies);
+  const next = withListing(context, volume, applyChoice(context, volume, pin, copies, choice), copies, joinedNodes);
+  // The first generation only gives a name to the data that the volume already has.
+  if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined) {
+    const origin = { nodeId: choice.nodeId, generation: next.lineage.generation };
+    for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, origin)) changeSet.addChange(change);
+  }
+  return next;
+}
+
+function withListing(
+  { state, inventories }: PinReconcileContext,
+  volume: Volume,
+  pin: VolumePin,
+  reports: readonly DataCopy[],
+  lateNodes: readonly Node[] = [],
+): VolumePin {
+  return observe(pin, {
+    kind: "listed",
+    name: volume.name,
+    inventories,
+    reports,
+    isGlobal: isMountedByGlobalService(state, volume),
+    secondNodeId: volumeReplicaOf(state, volume.id)?.nodeId,
+    lateNodeIds: lateNodes.map(({ id }) => id),
+  });
 }
 
 /**
  * Whether a new volume was placed on a node that still has a replica or stale data under the same name. Such data is
  * left behind by `volume rm --keep-data`. A volume counts as new if its pin records no earlier data, use or conflict.
  */
-function isPlacedOnLeftoverData(
-  { nodeIds, lineage, createdOnNodeIds, hasReplacedData, conflict }: VolumePin,
-  copies: readonly DataCopy[],
-): boolean {
-  if (
-    lineage !== undefined ||
-    createdOnNodeIds !== undefined ||
-    hasReplacedData !== undefined ||
-    conflict !== undefined
-  )
-    return false;
-  return copies.some(
-    ({ nodeId, history }) => nodeIds.includes(nodeId) && history !== undefined && history.role !== "primary",
-  );
+function isPlacedOnLeftoverData(pin: VolumePin, copies: readonly DataCopy[]): boolean {
+  if ((pin.lineage ?? pin.hasReplacedData ?? pin.conflict ?? createdNodesOf(pin)[0]) !== undefined) return false;
+  return copies.some(({ nodeId, history }) => copyOn(pin, nodeId, "current") && history && history.role !== "primary");
 }
 
 /** Marks a new volume that has not got the data which `davit volume rm --keep-data` left, even if that data's node is down. */
 function withKeptDataChecked(state: State, { name }: Volume, pin: VolumePin): VolumePin {
   const { nodeIds: [keptNodeId] = [], wasResetToEmpty } = keptDataOf(state, name) ?? {};
-  if (keptNodeId === undefined || pin.nodeIds.length === 0) return pin;
-  return pin.nodeIds.includes(keptNodeId) && wasResetToEmpty !== true ? pin : { ...pin, wasResetToEmpty: true };
+  const nodeIds = nodesWith(pin, "current");
+  if (keptNodeId === undefined || nodeIds.length === 0) return pin;
+  return nodeIds.includes(keptNodeId) && wasResetToEmpty !== true ? pin : { ...pin, wasResetToEmpty: true };
 }
 
 /** Whether `davit volume rm --keep-data` left data on one node, and the new volume has started on a different node. */
-function hasUnusedDataOnOtherNode(
-  { nodeIds, staleNodeIds = [], lineage }: VolumePin,
-  copies: readonly DataCopy[],
-): boolean {
-  const isUnlisted = ({ nodeId }: DataCopy): boolean => !nodeIds.includes(nodeId) && !staleNodeIds.includes(nodeId);
-  return lineage === undefined && copies.some((copy) => copy.history?.role === "primary" && isUnlisted(copy));
-}
-
-/**
- * `volume adopt` accepts any data on that node, or none. Once the node reports data of the new generation, the
- * volume must exist there, even if no task has run yet. Otherwise its deletion would let a task start on an empty volume.
- */
-function withChosenDataConfirmed(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
-  const { nodeIds, createdOnNodeIds, hasReplacedData, conflict, lineage } = pin;
-  if (hasReplacedData !== true || createdOnNodeIds !== undefined || conflict !== undefined) return pin;
-  const history = copies.find(({ nodeId }) => nodeIds.includes(nodeId))?.history;
-  const isConfirmed = history?.role === "primary" && history.lineage.generation === lineage?.generation;
-  return isConfirmed ? { ...pin, createdOnNodeIds: nodeIds } : pin;
-}
-
-/**
- * Records the history of the current data once it has the pin's generation. If the data's ID has changed within a
- * generation, somebody has replaced its folder. It may then lack the writes of the copies that moves have left.
- */
-function withReportedData(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
-  const { nodeId, history } = copies.find((copy) => pin.nodeIds.includes(copy.nodeId)) ?? {};
-  if (nodeId === undefined || history?.role !== "primary" || history.lineage.generation !== pin.lineage?.generation)
-    return pin;
-  const { movedFrom: _movedFrom, ...withoutMoves } = pin;
-  const isReplaced = hadGenerationOn(pin, nodeId) && pin.reportedData?.dataId !== history.dataId;
-  const reportedData = { nodeId, generation: history.lineage.generation, dataId: history.dataId };
-  return { ...(isReplaced ? withoutMoves : pin), reportedData };
+function hasUnusedDataOnOtherNode(pin: VolumePin, copies: readonly DataCopy[]): boolean {
+  const isUnused = ({ nodeId, history }: DataCopy): boolean =>
+    history?.role === "primary" && !holdersOf(pin).includes(nodeId);
+  return pin.lineage === undefined && copies.some(isUnused);
 }
 
 function withOutsidePaths(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
-  const current = copies.filter(({ nodeId }) => pin.nodeIds.includes(nodeId));
-  if (current.length === 0) return pin;
-  const { outsidePaths: _earlier, ...rest } = pin;
+  const current = copies.filter(({ nodeId }) => copyOn(pin, nodeId, "current"));
   const outsidePaths = [...new Set(current.flatMap((copy) => copy.outsidePaths ?? []))].sort();
-  return outsidePaths.length === 0 ? rest : { ...rest, outsidePaths };
+  return current.length === 0 ? pin : withFields(pin, { outsidePaths: outsidePaths.length > 0 && outsidePaths });
 }
 
-function withoutConflict({ conflict: _conflict, earlyCopies: _earlyCopies, ...pin }: VolumePin): VolumePin {
-  return pin;
-}
-
-/**
- * Records on which nodes the current data has a history. A node that has not reported the volume keeps its entry. So
- * does one with davit's own volume without a history, because its list may be from the middle of a move.
- */
-function withHistoryNodes(
-  { historyNodeIds: previous = [], ...pin }: VolumePin,
-  copies: readonly DataCopy[],
+/** Notes the nodes with files that are not davit's, which a host may bring along, and adds an event for each new one. */
+function withForeignCopies(
+  { state, inventories, changeSet }: PinReconcileContext,
+  volume: Volume,
+  pin: VolumePin,
 ): VolumePin {
-  const historyNodeIds = (pin.createdOnNodeIds ?? []).filter((nodeId) => {
-    const copy = copies.find((other) => other.nodeId === nodeId);
-    if (copy?.history !== undefined) return true;
-    return previous.includes(nodeId) && (copy === undefined || "davit.cluster" in copy.labels);
-  });
-  return historyNodeIds.length === 0 ? pin : { ...pin, historyNodeIds };
+  const { id, name } = volume;
+  const previous = nodesWith(pin, "foreign");
+  // A second copy that davit 0.2.0 has made can be unmarked too.
+  const replica = volumeReplicaOf(state, id);
+  const ownNodeIds = [...holdersOf(pin), ...(replica?.snapshotAtMs === undefined ? [] : [replica.nodeId])];
+  // A task gets whatever its node has if the volume has no data yet, or if each node has its own.
+  if (ownNodeIds.length === 0 || isMountedByGlobalService(state, volume)) return discard(pin, "foreign");
+  const isForeign = (nodeId: NodeId): boolean =>
+    inventories.has(nodeId)
+      ? inventories.get(nodeId)?.get(name)?.unmarked?.isEmpty === false
+      : previous.includes(nodeId);
+  const nodeIds = [...state.node.values()]
+    .flatMap((node) => (!ownNodeIds.includes(node.id) && isForeign(node.id) ? node.id : []))
+    .sort();
+  for (const node of nodeIds.flatMap((nodeId) => (previous.includes(nodeId) ? [] : nodeName(state, nodeId)))) {
+    const message = `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead, run davit volume use ${name} --node ${node}`;
+    changeSet.addEvent({ type: "volume.other_data_found", subject: { kind: "volume", id, name }, message });
+  }
+  return observe(pin, { kind: "foreign", nodeIds });
 }
 
 /**
- * Records the state of a global service's data on each node. Data that the service has used is not stale, even if davit
- * treated that data as a conflicting copy before the service was deployed. `isMissing` refers only to the data of the
- * volume's non-global services.
- */
-function withSeparateData(
-  { inventories }: PinReconcileContext,
-  { name }: Volume,
-  { missingOnNodeIds: previous = [], isMissing: _isMissing, staleNodeIds = [], ...rest }: VolumePin,
-  copies: readonly DataCopy[],
-): VolumePin {
-  const isUsed = (id: NodeId): boolean =>
-    rest.createdOnNodeIds?.includes(id) === true &&
-    copies.some(({ nodeId, history }) => nodeId === id && history?.role === "primary");
-  const pin = withHistoryNodes({ ...rest, staleNodeIds: staleNodeIds.filter((id) => !isUsed(id)) }, copies);
-  const missingOnNodeIds = (pin.createdOnNodeIds ?? []).filter((nodeId) =>
-    inventories.has(nodeId) ? isMissingOnNode(inventories, nodeId, name) : previous.includes(nodeId),
-  );
-  if (missingOnNodeIds.length === 0) return pin;
-  const isMissing = pin.tiedNodeIds?.some((nodeId) => missingOnNodeIds.includes(nodeId)) === true;
-  return { ...pin, missingOnNodeIds, ...(isMissing && { isMissing }) };
-}
-
-/**
- * Checks the pin's `tiedNodeIds`, called the tie. If a global service and other services mount the same volume, the tie
+ * Checks the tie. If a global service and other services mount the same volume, the tie
  * says which node has the data of those other services. Every node has current data, so the history files cannot
  * identify that node. If the tie is uncertain, these services wait until a user names the node.
  */
@@ -249,13 +205,13 @@ function isTieCertain(
   copies: readonly DataCopy[],
 ): boolean {
   const { state, unreportedHosts } = context;
-  const tiedNodeIds = tiedNodesOf(pin);
+  const tied = tiedNodesOf(pin);
   const runningNodeIds = nodesUsingVolume(state, volume, tiesVolumes);
-  if (runningNodeIds.length > 0) return runningNodeIds.every((id) => tiedNodeIds.includes(id));
+  if (runningNodeIds.length > 0) return runningNodeIds.every((id) => tied.includes(id));
   if (pin.conflict !== undefined || awaitedHostNames(unreportedHosts, volume.id).length > 0) return false;
   if (isMountedByTyingService(state, volume) && awaitedNodesOf(context, volume).length > 0) return false;
   // A service may have been tied after the backup was made.
-  if (tiedNodeIds.length === 0) return copies.length === 0 || state.node.size === 1;
+  if (tied.length === 0) return copies.length === 0 || state.node.size === 1;
   // A command that changes the tie starts a generation, which the node records when a task starts there.
   return reportedLineages(copies).every(
     ({ generation, supersedes }) => supersedes.length === 0 || includesGeneration(pin.lineage, generation),
@@ -282,7 +238,7 @@ function rebuildPin(
   const clusterId = clusterOf(state).id;
   const copies = allCopies.filter(
     ({ nodeId, history, labels }) =>
-      history !== undefined || labels["davit.cluster"] === clusterId || pin.nodeIds.includes(nodeId),
+      history !== undefined || labels["davit.cluster"] === clusterId || copyOn(pin, nodeId, "current"),
   );
   const mountingNodeIds = nodesUsingVolume(state, volume).filter((nodeId) => inventories.has(nodeId));
   const newest = findNewestCopy(pin, copies, mountingNodeIds, (id) => nodeName(state, id));
@@ -295,7 +251,7 @@ function rebuildPin(
   if (awaited.length > 0) {
     // After a restore, the block of all volumes ends without the edge nodes, so this one needs a block of its own.
     const awaitsEdgeNode = isAfterRestore && awaited.some(({ edge }) => edge !== undefined);
-    if (!awaitsEdgeNode && (pin.nodeIds.length > 0 || copies.length === 0)) return pin;
+    if (!awaitsEdgeNode && (nodesWith(pin, "current").length > 0 || copies.length === 0)) return pin;
     // A volume that was just found on a host must not look new meanwhile. The conflict also makes davit decide again.
     return {
       ...pin,
@@ -304,15 +260,13 @@ function rebuildPin(
   }
   // The data on a node that has not answered must not be marked as stale, because it may be newer than the pin says. It
   // is classified when the node answers.
-  const answeredStaleNodeIds = (pin.staleNodeIds ?? []).filter(
-    (nodeId) => inventories.has(nodeId) || !state.node.has(nodeId),
-  );
+  const silent = nodesWith(pin, "inactive").filter((nodeId) => !inventories.has(nodeId) && state.node.has(nodeId));
   const choice: CopyChoice =
     awaitsUnknownNode && newest.kind !== "missing" ? { kind: "missing", nodes: unknownNodes } : newest;
-  const next = applyChoice(context, volume, { ...pin, staleNodeIds: answeredStaleNodeIds }, copies, choice);
-  if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(context, volume, next, copies);
+  const next = applyChoice(context, volume, discard(pin, "inactive", silent), copies, choice);
+  if (choice.kind !== "use" && choice.kind !== "unchanged") return withListing(context, volume, next, copies);
   relocateReplica(context, volume, next, copies);
-  return withReportedCopies(context, volume, withoutConflict(next), copies);
+  return withListing(context, volume, withoutConflict(next), copies);
 }
 
 function applyChoice(
@@ -327,17 +281,13 @@ function applyChoice(
   if (choice.kind === "unchanged") return pin;
   if (choice.kind === "use") {
     const { nodeId } = choice;
-    const next = repin(pin, nodeId, newId(), lineages);
-    if (deepEqual(pin.nodeIds, [nodeId]))
-      return {
-        ...withoutConflict(pin),
-        lineage: next.lineage,
-        ...(hasUnusedDataOnOtherNode(pin, copies) && { wasResetToEmpty: true }),
-      };
+    const next = makeCurrent(pin, [nodeId], { kind: "newest", generation: newId(), lineages });
+    if (deepEqual(nodesWith(pin, "current"), [nodeId]))
+      return hasUnusedDataOnOtherNode(pin, copies) ? { ...next, wasResetToEmpty: true } : next;
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;
     changeSet.addEvent({ type: "volume.located", subject, message });
-    return { ...next, createdOnNodeIds: [nodeId] };
+    return next;
   }
   const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
   // A replica that was promoted after the coordinator's backup is no replica any more, but one of the conflicting copies.
@@ -361,12 +311,13 @@ function applyChoice(
 function relocateReplica(
   { state, inventories, changeSet }: PinReconcileContext,
   volume: Volume,
-  { nodeIds: [primaryNodeId] }: VolumePin,
+  pin: VolumePin,
   copies: readonly DataCopy[],
 ): void {
   const record = volumeReplicaOf(state, volume.id);
   if (record === undefined) return;
   const { id, volumeIds, sourceReplacedAtMs } = record;
+  const [primaryNodeId] = nodesWith(pin, "current");
   const dataId = copies.find(({ nodeId }) => nodeId === primaryNodeId)?.history?.dataId;
   const replicas = copies.filter(
     ({ history }) => history?.role === "replica" && (dataId === undefined || history.dataId === dataId),
@@ -388,53 +339,4 @@ function relocateReplica(
   const hasOtherRole =
     record.nodeId === primaryNodeId || (recordedNodeHistory !== undefined && recordedNodeHistory.role !== "replica");
   if (hasOtherRole || !inventories.has(record.nodeId)) changeSet.addChange({ op: "delete", kind: "volumeReplica", id });
-}
-
-/** Records when each stale copy was last used. During a conflict, it does so for the pinned data too. */
-function withLastUsedTimes(
-  state: State,
-  { staleUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
-  copies: readonly DataCopy[],
-): VolumePin {
-  const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
-  const times = [...(pin.staleNodeIds ?? []), ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
-    const copy = copies.find((other) => other.nodeId === nodeId);
-    const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
-    return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
-  });
-  return times.length === 0 ? pin : { ...pin, staleUsedAtMs: Object.fromEntries(times) };
-}
-
-/**
- * Adds the reported copies that are outdated to the pin's stale nodes, and removes the nodes whose copy no longer
- * exists.
- */
-function withReportedCopies(
-  { state, inventories }: PinReconcileContext,
-  { name }: Volume,
-  { isMissing: wasMissing, missingOnNodeIds: _missingOn, emptyNodeIds: previousEmpty = [], ...pin }: VolumePin,
-  copies: readonly DataCopy[],
-): VolumePin {
-  const others = copies.filter(({ nodeId }) => !pin.nodeIds.includes(nodeId));
-  const superseded = others.filter(({ history }) =>
-    history === undefined
-      ? pin.conflict?.kind === "diverged"
-      : pin.conflict !== undefined || includesGeneration(pin.lineage, history.lineage.generation),
-  );
-  const remainingStaleNodeIds = (pin.staleNodeIds ?? []).filter(
-    (nodeId) => !isMissingOnNode(inventories, nodeId, name),
-  );
-  const allStaleNodeIds = [...new Set([...remainingStaleNodeIds, ...superseded.map(({ nodeId }) => nodeId)])];
-  const emptyNodeIds = allStaleNodeIds.filter((id) =>
-    inventories.has(id) ? inventories.get(id)?.get(name)?.isEmpty === true : previousEmpty.includes(id),
-  );
-  const [nodeId] = pin.createdOnNodeIds ?? [];
-  const isMissing =
-    nodeId !== undefined &&
-    (inventories.has(nodeId) ? isMissingOnNode(inventories, nodeId, name) : wasMissing === true);
-  return {
-    ...withLastUsedTimes(state, { ...withHistoryNodes(pin, copies), staleNodeIds: allStaleNodeIds }, copies),
-    ...(emptyNodeIds.length === 0 ? {} : { emptyNodeIds }),
-    ...(isMissing ? { isMissing } : {}),
-  };
 }

@@ -3,7 +3,6 @@
 // data": the old data that a node kept when a volume's data was replaced. A volume's pin is the record of which nodes
 // have its data. A `history` is the file in which a node tracks the versions of a volume's data. Pure.
 
-import { putPin } from "../commands/volumes/node-data.ts";
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { isMountedByGlobalService } from "../facts/volume-users.ts";
 import { clusterOf, nodeName } from "../facts/nodes.ts";
@@ -16,8 +15,10 @@ import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { copiesOf, isMissingOnNode } from "../volumes/inventory.ts";
 import type { PinReconcileContext } from "./reconcile-context.ts";
 import { findReusedVolumes } from "./reused-volumes.ts";
-import type { VolumePin } from "../model/volume-pin.ts";
-import { includesGeneration } from "../model/data-history.ts";
+import { holdersOf, nodesWith, pinOf } from "../facts/copies.ts";
+import { makeCurrent } from "../volumes/make-current.ts";
+import { observe } from "../volumes/observe.ts";
+import { putPin } from "../volumes/copy-list.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
@@ -89,18 +90,11 @@ export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly
     const [first] = copies;
     if (first === undefined || isMountedByGlobalService(state, volume)) continue;
     const stored = state.volumePin.get(id);
-    const pin = stored ?? { id, nodeIds: [first.nodeId], createdOnNodeIds: [first.nodeId], lineage: first.lineage };
-    const next = withEarlyCopies(pin, copies);
-    if (next !== stored) changeSet.addChange(putPin(next));
+    const found = makeCurrent(pinOf(state, id), [first.nodeId], { kind: "found" });
+    let pin = stored ?? observe(found, { kind: "generation", lineage: first.lineage });
+    for (const copy of copies) pin = observe(pin, { kind: "unchecked", ...copy });
+    if (pin !== stored) changeSet.addChange(putPin(pin));
   }
-}
-
-function withEarlyCopies(pin: VolumePin, copies: NonNullable<VolumePin["earlyCopies"]>): VolumePin {
-  const { earlyCopies = [] } = pin;
-  const added = copies.filter(
-    (copy) => ![pin, ...earlyCopies].some(({ lineage }) => includesGeneration(lineage, copy.lineage.generation)),
-  );
-  return added.length === 0 ? pin : { ...pin, earlyCopies: [...earlyCopies, ...added] };
 }
 
 /**
@@ -162,10 +156,9 @@ export function markDataFromBeforePreviews({ state, inventories, changeSet }: Pi
     const template = replica && [...state.volume.values()].find((other) => other.name === replica.templateName);
     if ((expiresAtMs ?? template?.expiresAtMs) === undefined || predatesPreview === true || originalName !== undefined)
       continue;
-    const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
     const earlier = copiesOf(inventories, name).find(
       ({ nodeId, labels }) =>
-        [...nodeIds, ...staleNodeIds].includes(nodeId) && labels["davit.cluster"] !== clusterOf(state).id,
+        holdersOf(pinOf(state, id)).includes(nodeId) && labels["davit.cluster"] !== clusterOf(state).id,
     );
     if (earlier === undefined) continue;
     changeSet.replace("volume", volume, { ...volume, predatesPreview: true });
@@ -178,7 +171,7 @@ export function markDataFromBeforePreviews({ state, inventories, changeSet }: Pi
 export function removeLostReplacedVolumes({ state, inventories, changeSet }: PinReconcileContext): void {
   for (const volume of state.volume.values()) {
     const { id, name, originalName } = volume;
-    const [nodeId] = state.volumePin.get(id)?.nodeIds ?? [];
+    const [nodeId] = nodesWith(pinOf(state, id), "current");
     if (originalName === undefined || (nodeId !== undefined && !isMissingOnNode(inventories, nodeId, name))) continue;
     // A transfer that brings the data back removes the record itself.
     if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;

@@ -11,6 +11,7 @@ import type { Volume } from "../model/records.ts";
 import type { MissingService } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "../volumes/inventory.ts";
+import { observe } from "../volumes/observe.ts";
 
 /** Returns such volumes. The volumes of a service's replicas count together with their template. */
 export function findReusedVolumes(state: State, inventories: Inventories): readonly Volume[] {
@@ -67,9 +68,7 @@ export function withReusedVolumesForgotten(state: State, volumes: readonly Volum
   for (const reused of volumes) {
     volume.set(reused.id, withoutOwner(reused));
     const pin = volumePin.get(reused.id);
-    if (pin === undefined) continue;
-    const { lineage: _lineage, reportedData: _reportedData, movedFrom: _movedFrom, ...rest } = pin;
-    volumePin.set(reused.id, rest);
+    if (pin !== undefined) volumePin.set(reused.id, observe(pin, { kind: "generation", lineage: undefined }));
   }
   return { ...state, volume, volumePin };
 }

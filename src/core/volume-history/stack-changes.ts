@@ -3,7 +3,7 @@
 
 import { tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { specOf } from "../facts/current-version.ts";
-import { nodesUsingVolume } from "../facts/tied-nodes.ts";
+import { nodesUsingVolume, nodesWith, pinOf } from "../facts/copies.ts";
 import { stopTasksOnFormerVolumes } from "../commands/volumes/former-volumes.ts";
 import { mountedTogether, mountsVolume } from "../facts/volume-users.ts";
 import type { Change, Cluster, Service, Volume } from "../model/records.ts";
@@ -47,7 +47,7 @@ export function withHolds(
 function findUnknownSecondCopies(state: State, inventories: Inventories): readonly MissingService[] {
   return [...state.volume.values()].flatMap((volume): readonly MissingService[] => {
     const { stack, copy } = volume;
-    const knownNodeIds = state.volumePin.get(volume.id)?.staleNodeIds ?? [];
+    const knownNodeIds = nodesWith(pinOf(state, volume.id), "inactive");
     const hasUnknownCopy = copiesOf(inventories, volume.name).some(
       ({ nodeId, history }) => history?.role === "replica" && !knownNodeIds.includes(nodeId),
     );

@@ -2,7 +2,7 @@
 
 import { hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { unfinishedMovesOf } from "../facts/staging-volumes.ts";
-import { nodesUsingVolume } from "../facts/tied-nodes.ts";
+import { createdNodesOf, holdersOf, isDataMissing, nodesUsingVolume, nodesWith } from "../facts/copies.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { State } from "../model/world.ts";
@@ -59,8 +59,15 @@ export function inventoryCacheKeys(state: State): ReadonlyMap<NodeId, string> {
   const add = (nodeIds: readonly (NodeId | undefined)[], ...values: readonly unknown[]): void => {
     for (const nodeId of nodeIds) if (nodeId !== undefined) parts.get(nodeId)?.push(JSON.stringify(values));
   };
-  for (const { id, nodeIds, createdOnNodeIds = [], staleNodeIds = [], lineage, isMissing } of state.volumePin.values())
-    add([...nodeIds, ...staleNodeIds], id, nodeIds, createdOnNodeIds, lineage?.generation, isMissing);
+  for (const pin of state.volumePin.values())
+    add(
+      holdersOf(pin),
+      pin.id,
+      nodesWith(pin, "current"),
+      createdNodesOf(pin),
+      pin.lineage?.generation,
+      isDataMissing(pin),
+    );
   for (const { id, nodeId, snapshotAtMs, stagedAtMs } of state.volumeReplica.values())
     add([nodeId], id, snapshotAtMs, stagedAtMs);
   for (const { id, from, to } of state.volumeTransfer.values()) add([from, to], id);

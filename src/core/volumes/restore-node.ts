@@ -1,7 +1,7 @@
 // Chooses the node that the advice to restore a volume names, so that the command works when it is pasted. Pure.
 
 import { volumeGroupOf } from "./volume-groups.ts";
-import { dataNodesOf } from "../facts/tied-nodes.ts";
+import { dataNodesOf } from "../facts/copies.ts";
 import type { World } from "../model/world.ts";
 import { bestNodeFor } from "../place/volume-move.ts";
 

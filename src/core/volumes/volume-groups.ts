@@ -2,7 +2,7 @@
 // volume's pin is the record of which nodes hold its data. Pure.
 
 import { sidecarsByMainId } from "../facts/sidecars.ts";
-import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
+import { dataNodesOf, holdersOf, isGlobalService, nodesWith, pinOf, tiedNodesOf } from "../facts/copies.ts";
 import { canMountTogether } from "../facts/per-replica-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
@@ -25,10 +25,10 @@ export function volumeGroupOf(
 ): readonly Volume[] {
   const group = new Set([volume]);
   const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
-    const pin = state.volumePin.get(id);
-    const { staleNodeIds = [], tiedNodeIds, conflict } = pin ?? {};
+    const pin = pinOf(state, id);
+    const { isShared, conflict } = pin;
     const nodeIds = dataNodesOf(pin);
-    const otherCopies = [...((conflict ?? tiedNodeIds) === undefined ? [] : (pin?.nodeIds ?? [])), ...staleNodeIds];
+    const otherCopies = (conflict ?? isShared) === undefined ? nodesWith(pin, "inactive") : holdersOf(pin);
     const hasData = nodeIds.length === 1 || conflict !== undefined || (includesForgotten && nodeIds.length === 0);
     return nodeIds.includes(dataNodeId) || (hasData && otherCopies.some((nodeId) => nodeId === staleCopyNodeId));
   });
@@ -64,9 +64,10 @@ export function volumesToSwitch(
   if (isMountedOnlyGlobally(state, volume)) return [];
   const [from = to] = dataNodesOf(state.volumePin.get(volume.id)).filter((id) => id !== to);
   return volumeGroupOf(state, volume, from, to, includesForgotten).filter((member) => {
-    const pin = state.volumePin.get(member.id);
-    const nodeIds = (isSharedWithGlobalService(state, member) ? pin?.tiedNodeIds : undefined) ?? pin?.nodeIds ?? [];
-    return pin?.conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
+    const pin = pinOf(state, member.id);
+    const nodeIds =
+      pin.isShared && isSharedWithGlobalService(state, member) ? tiedNodesOf(pin) : nodesWith(pin, "current");
+    return pin.conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;
   });
 }
 

@@ -8,6 +8,7 @@ import { visibleState } from "../../../src/core/confinement/visible-state.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack } from "./set-up.ts";
+import { listsOf, pinFrom } from "../../fakes/pins.ts";
 
 const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
 
@@ -167,9 +168,9 @@ test("the reason why a volume has no second copy does not describe another stack
   await deploy(ci, stack(MOUNTS_D, { volumes: { d: { "x-davit": { copies: 2 } } } }));
   backend.run(30_000);
   const { id } = await ci("GET /v1/volumes/{ref}", { ref: "ci_d" });
-  const pin = backend.model.state.volumePin.get(id) ?? expect.fail("the volume is on no node");
+  const pin = listsOf(backend.model.state.volumePin.get(id)) ?? expect.fail("the volume is on no node");
   const record = { ...pin, noReplicaReason: "n2: shop_web cannot run there: n2 lacks zone=private" };
-  const changes = [{ op: "put", kind: "volumePin", record }] as const;
+  const changes = [{ op: "put", kind: "volumePin", record: pinFrom(record) }] as const;
   await backend.mutate(() => ({ changes, preconditions: [], events: [], audit: [], result: undefined }));
   expect((await ci("GET /v1/volumes/{ref}", { ref: "ci_d" })).noCopyReason).toBe(
     "n2: a service of another stack needs the volume, and cannot run there",

@@ -26,6 +26,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { pinFrom } from "../../fakes/pins.ts";
 
 /** The outcome of the next call to a node: it succeeds, or the coordinator dies before it receives the result. */
 type CallOutcome = "works" | "dies";
@@ -705,11 +706,14 @@ test("a volume backup reports the other nodes that have separate data of the vol
   await story.backUp();
   expect(context.events.at(-1)?.message).not.toContain("separate data");
   const pin = shop.pin ?? expect.fail("no pin");
-  shop.world.state.volumePin.set(pin.id, {
-    ...pin,
-    nodeIds: [shop.dataNode, shop.other],
-    tiedNodeIds: [shop.dataNode],
-  });
+  shop.world.state.volumePin.set(
+    pin.id,
+    pinFrom({
+      ...pin,
+      nodeIds: [shop.dataNode, shop.other],
+      tiedNodeIds: [shop.dataNode],
+    }),
+  );
   await story.backUp();
   expect(context.events.at(-1)?.message).toContain("only the data on n1, not the separate data on n2");
 });

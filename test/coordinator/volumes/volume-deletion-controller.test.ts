@@ -15,6 +15,7 @@ import { Shop } from "../../core/commands/shop-with-data.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock, settle } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
+import { pinFrom } from "../../fakes/pins.ts";
 
 const MINUTE_MS = 60_000;
 const UNCHANGED = { files: 30, olderFiles: 30, isChanged: false };
@@ -140,9 +141,9 @@ test.each(["data", "data.replaced-1"])(
       const { volume, volumePin } = shop.world.state;
       const [pin = expect.fail("no pin"), [data = expect.fail("no volume")]] = [shop.pin, volume.values()];
       const id = asId<"volume">("replaced");
-      volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other] });
+      volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [shop.other] }));
       volume.set(id, { ...data, id, name: "data.replaced-1", originalName: "data" });
-      volumePin.set(id, { id, nodeIds: [shop.other], createdOnNodeIds: [shop.other] });
+      volumePin.set(id, pinFrom({ id, nodeIds: [shop.other], createdOnNodeIds: [shop.other] }));
       shop.run(name === "data" ? removeStaleData(name) : removeVolume(id, true));
       const { deleted, events } = await runDeletions(shop.world, hasCurrentData ? [{ name: "data", labels: {} }] : []);
       expect([deleted, events.includes("is not deleted")]).toEqual([hasCurrentData ? [name] : [], !hasCurrentData]);
@@ -160,7 +161,7 @@ test.each([
   const [pin = expect.fail("no pin"), status = expect.fail("no status")] = [shop.pin, nodeStatus.get(shop.other)];
   const lineage = nextLineage("g1");
   const reportedData = { nodeId: shop.dataNode, generation: "g1", dataId: "first" };
-  volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other], lineage, reportedData });
+  volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [shop.other], lineage, reportedData }));
   nodeStatus.set(shop.other, { ...status, lastSeenAtMs: 0 });
   shop.run(removeStaleData("data"));
   nodeStatus.set(shop.other, status);
@@ -225,7 +226,7 @@ test.each([
   const shop = new Shop();
   const { volumePin, volumeDeletion } = shop.world.state;
   const pin = shop.pin ?? expect.fail("no pin");
-  volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other] });
+  volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [shop.other] }));
   shop.run(removeStaleData("data"));
   const exec = async (argv: readonly string[]) => ({
     exitCode: argv.includes("rm") ? 1 : 0,
@@ -254,7 +255,7 @@ test.each([
   const { volumePin, nodeStatus } = shop.world.state;
   const [pin = expect.fail("no pin"), status = expect.fail("no status")] = [shop.pin, nodeStatus.get(shop.other)];
   const third = shop.join("n3");
-  volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other, third] });
+  volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [shop.other, third] }));
   nodeStatus.set(shop.other, { ...status, lastSeenAtMs: 0 });
   const requestedAtMs = shop.world.nowMs;
   shop.run(removeStaleData("data", shop.other));

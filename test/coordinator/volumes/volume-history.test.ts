@@ -16,7 +16,7 @@ import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { unchanged } from "../../../src/core/commands/command.ts";
 import { hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
-import { awaitVolumesOf, putPin } from "../../../src/core/commands/volumes/node-data.ts";
+import { awaitVolumesOf } from "../../../src/core/commands/volumes/node-data.ts";
 import { ownedStagingNames } from "../../../src/core/facts/staging-volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.ts";
@@ -33,6 +33,8 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { simHasher } from "../../sim/fakes/trust.ts";
 import { HistoryCluster } from "./history-cluster.ts";
+import { listsOf, pinFrom } from "../../fakes/pins.ts";
+import { putPin } from "../../../src/core/volumes/copy-list.ts";
 
 /** Long enough for the replica to be renewed. */
 const RENEWAL_TURN_MS = 20_000;
@@ -166,7 +168,7 @@ test("a conflict after a restore of the coordinator names the promoted copy, and
   const { staleUsedAtMs: _times, staleNodeIds = [], ...pin } = cluster.shop.pin ?? expect.fail("no pin");
   await cluster.run(() => ({
     ...unchanged(undefined),
-    changes: [putPin({ ...pin, nodeIds: [...pin.nodeIds, ...staleNodeIds] })],
+    changes: [putPin(pinFrom({ ...pin, nodeIds: [...pin.nodeIds, ...staleNodeIds] }))],
   }));
   expect(cluster.view().lastUsed?.map(({ node }) => node)).toEqual(["n1", "n2"]);
 });
@@ -283,7 +285,7 @@ test("if a volume is deleted on its host during the first sync to another node, 
   const cluster = await clusterWithFirstCopy();
   const pin = cluster.shop.pin ?? expect.fail("no pin");
   cluster.disk("n1").entries.delete("data");
-  cluster.shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
+  cluster.shop.world.state.volumePin.set(pin.id, pinFrom({ ...pin, isMissing: true }));
   await cluster.wait(RENEWAL_TURN_MS);
   const [kept, writes] = unfinishedDataOn(cluster, "n2");
   expect([[...cluster.disk("n2").entries.keys()], writes]).toEqual([[kept], ["a"]]);
@@ -1077,7 +1079,7 @@ test("after `upgrade --back`, the copy of a volume that davit 0.2.0 selected sta
   // This is what `volume forget --node n1` of 0.2.0 saves.
   const id = asId<"volume">(cluster.view().id);
   const { state } = cluster.shop.world;
-  state.volumePin.set(id, { id, nodeIds: [asId("n1")], staleNodeIds: [asId("n2")], hasReplacedData: true });
+  state.volumePin.set(id, pinFrom({ id, nodeIds: [asId("n1")], staleNodeIds: [asId("n2")], hasReplacedData: true }));
   state.task.clear();
   cluster.disk("n1").writesOf("data")?.push("under 0.2.0");
   await cluster.wait();
@@ -1153,7 +1155,7 @@ test("a volume that is deployed again after `volume rm --keep-data` does not sta
   cluster.shop.world.availability(asId("n2"), "active");
   // The model's agent starts every task, which records the volume as created. A real one has refused it.
   const id = asId<"volume">(cluster.view().id);
-  cluster.shop.world.state.volumePin.set(id, { id, nodeIds: [asId("n1")] });
+  cluster.shop.world.state.volumePin.set(id, pinFrom({ id, nodeIds: [asId("n1")] }));
   await cluster.wait();
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
@@ -1239,7 +1241,7 @@ test("the advice for two conflicting copies of a volume leads out of the conflic
   await cluster.run(scaleService({ ref: "shop_db", replicas: 0 }));
   const id = asId<"volume">(cluster.view().id);
   const conflict = { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } as const;
-  cluster.shop.world.state.volumePin.set(id, { id, nodeIds: [asId("n1"), asId("n2")], conflict });
+  cluster.shop.world.state.volumePin.set(id, pinFrom({ id, nodeIds: [asId("n1"), asId("n2")], conflict }));
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
   expect(cluster.view().hold?.hint).toContain("If no copy is left, run davit volume adopt data --node NODE");
@@ -1304,8 +1306,8 @@ test("writes that a promotion has left behind are no problem once they are prune
 test("a volume that Docker creates again while its node is told of a new generation gets no history", async () => {
   const cluster = await started();
   const [state, disk, nodeId] = [copyState(cluster.shop.world.state), cluster.disk("n1"), asId<"node">("n1")];
-  for (const pin of state.volumePin.values())
-    state.volumePin.set(pin.id, { ...pin, lineage: { generation: "next", supersedes: [] } });
+  for (const pin of state.volumePin.values().map((pin) => listsOf(pin)))
+    state.volumePin.set(pin.id, pinFrom({ ...pin, lineage: { generation: "next", supersedes: [] } }));
   const inventory = new Map((await disk.store.list()).map((volume) => [volume.name, volume]));
   const [request = expect.fail("no role")] = pendingRoleAssignments(state, new Map([[nodeId, inventory]]), nodeId);
   disk.entries.delete("data");

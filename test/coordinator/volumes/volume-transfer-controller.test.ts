@@ -12,6 +12,7 @@ import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { agreeableStore } from "../../fakes/volume-store-client.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
+import { listsOf } from "../../fakes/pins.ts";
 
 /**
  * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.
@@ -183,7 +184,7 @@ test("a volume import keeps the data that it replaces as a separate volume on th
   expect(await story.run()).toBe(true);
   const { volume, volumePin } = shop.world.state;
   const kept = [...volume.values()].filter(({ originalName }) => originalName === "data");
-  expect(kept.map(({ id }) => volumePin.get(id)?.nodeIds)).toEqual([[shop.dataNode]]);
+  expect(kept.map(({ id }) => listsOf(volumePin.get(id))?.nodeIds)).toEqual([[shop.dataNode]]);
   expect(story.events.at(-1)).toContain(
     `its old data stays as volume ${kept[0]?.name} until you run davit volume prune`,
   );

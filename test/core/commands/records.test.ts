@@ -17,6 +17,7 @@ import { applyChanges, type MutableState } from "../../../src/core/model/world.t
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { initialState, WorldModel } from "../../fakes/world-model.ts";
+import { pinFrom } from "../../fakes/pins.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>, nowMs = 1_000) {
   const outcome = command(state, commandContext(nowMs));
@@ -175,7 +176,7 @@ describe("nodes and volumes", () => {
     const model = new WorldModel();
     const id = model.node("n1");
     model.volume("data");
-    model.state.volumePin.set("data", { id: asId("data"), nodeIds: [id] });
+    model.state.volumePin.set("data", pinFrom({ id: asId("data"), nodeIds: [id] }));
     run(model.state, removeNode(id));
     expect([model.state.node.size, model.state.nodeStatus.size, model.state.volumePin.size]).toEqual([0, 0, 0]);
   });

@@ -7,13 +7,13 @@ import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeNode } from "../../../src/core/commands/nodes.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { recordCreatedVolumes } from "../../../src/core/assignments/created-volumes.ts";
+import { recordUsedCopies } from "../../../src/core/volumes/used-copies.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
+import { listsOf, pinFrom, type PinLists } from "../../fakes/pins.ts";
 
 const REMOVED = { isHostCleaned: false, deletedVolumeNames: new Set<string>() };
 
@@ -59,7 +59,7 @@ export class Shop {
 
   settle(): void {
     this.world.run(4_000);
-    applyChanges(this.world.state, recordCreatedVolumes(this.world.state));
+    applyChanges(this.world.state, recordUsedCopies(this.world.state));
     this.world.run(1_000);
   }
 
@@ -70,7 +70,7 @@ export class Shop {
     return Array.from({ length: count }, (_, index) => {
       const id = asId<"volume">(`${stack}_${index}`);
       volume.set(id, { ...data, id, name: id, stack });
-      volumePin.set(id, { id, nodeIds: [this.dataNode], createdOnNodeIds: [this.dataNode] });
+      volumePin.set(id, pinFrom({ id, nodeIds: [this.dataNode], createdOnNodeIds: [this.dataNode] }));
       return id;
     });
   }
@@ -90,8 +90,8 @@ export class Shop {
     this.settle();
   }
 
-  get pin(): VolumePin | undefined {
-    return [...this.world.state.volumePin.values()][0];
+  get pin(): PinLists | undefined {
+    return [...this.world.state.volumePin.values().map((pin) => listsOf(pin))][0];
   }
 
   /** The node of the database's newest task, or the reason why that task waits. */

@@ -8,6 +8,7 @@ import { templateKeyOf } from "../../../src/core/place/node-usage.ts";
 import { explainPlacement, place, type Placement } from "../../../src/core/place/place.ts";
 import type { PlacementRequest } from "../../../src/core/place/placement-request.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
+import { listsOf } from "../../fakes/pins.ts";
 
 const WEB = asId<"service">("web");
 
@@ -358,7 +359,7 @@ describe("volumes", () => {
     world.deploy("store", { kind: "replicated", replicas: 3 }, template({ volume: "data" }));
     world.run(3_000);
     expect(new Set(world.running("store").map((task) => task.nodeId)).size).toBe(1);
-    expect(world.state.volumePin.get("data")?.nodeIds.length).toBe(1);
+    expect(listsOf(world.state.volumePin.get("data"))?.nodeIds.length).toBe(1);
     expect(world.plan()).toEqual([]);
   });
 
@@ -368,7 +369,7 @@ describe("volumes", () => {
     world.deploy("agent", { kind: "global" }, template({ volume: "data" }));
     world.run(3_000);
     expect(world.running("agent").length).toBe(3);
-    expect([...(world.state.volumePin.get("data")?.nodeIds ?? [])].sort()).toEqual(["n1", "n2", "n3"]);
+    expect([...(listsOf(world.state.volumePin.get("data"))?.nodeIds ?? [])].sort()).toEqual(["n1", "n2", "n3"]);
     expect(world.plan()).toEqual([]);
   });
 });

@@ -27,6 +27,7 @@ import {
   reservedCpus,
 } from "../../fakes/preparation.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
+import { listsOf } from "../../fakes/pins.ts";
 
 /** Fails with a message unless the condition holds. The message is only built on failure. */
 export function assertThat(holds: boolean, sentence: () => string): void {
@@ -344,7 +345,7 @@ export class Invariants {
     }
     for (const volume of state.volume.values()) {
       if (!isNodeLocalVolume(volume)) continue;
-      const pins = state.volumePin.get(volume.id)?.nodeIds ?? [];
+      const pins = listsOf(state.volumePin.get(volume.id))?.nodeIds ?? [];
       const users = placed.filter((task) => task.volumes.includes(volume.name));
       const isOnePlace = pins.length <= 1 || users.some((task) => task.boundNodeId !== undefined);
       assertThat(isOnePlace, () => `${volume.name} has its data on ${pins.join(" and ")}`);

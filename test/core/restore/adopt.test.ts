@@ -17,6 +17,7 @@ import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
 import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
 import { clusterOf, reportsOf, restored, runningIds, startedWith } from "./restored-world.ts";
+import { listsOf, pinFrom } from "../../fakes/pins.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);
@@ -219,17 +220,20 @@ describe("a coordinator that starts from a backup", () => {
     const backup = copyState(now.state);
     const [task] = now.running("db");
     const [from, to] = task?.nodeId === "n1" ? ["n1", "n2"] : ["n2", "n1"];
-    now.state.volumePin.set("data", {
-      id: asId("data"),
-      nodeIds: [asId(to)],
-      createdOnNodeIds: [asId(to)],
-      staleNodeIds: [asId(from)],
-    });
+    now.state.volumePin.set(
+      "data",
+      pinFrom({
+        id: asId("data"),
+        nodeIds: [asId(to)],
+        createdOnNodeIds: [asId(to)],
+        staleNodeIds: [asId(from)],
+      }),
+    );
     now.state.task.delete(task?.id ?? "");
     now.run(20_000);
     expect(now.running("db")[0]?.nodeId).toBe(to);
     const result = restored(now, backup);
-    expect(result.world.state.volumePin.get("data")).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
+    expect(listsOf(result.world.state.volumePin.get("data"))).toMatchObject({ nodeIds: [to], staleNodeIds: [from] });
     expectUntouched(now, result);
     // If the old node has not answered, its task from the backup must not start again when the node returns.
     const { state } = restored(now, backup, [from]).world;
@@ -244,8 +248,8 @@ describe("a coordinator that starts from a backup", () => {
     now.run(20_000);
     const nodeIds = [asId<"node">("n1")];
     const known = { historyNodeIds: nodeIds, lineage: { generation: "g2", supersedes: ["g1"] } };
-    now.state.volumePin.set("data", { id: asId("data"), nodeIds, createdOnNodeIds: nodeIds, ...known });
-    expect([...restored(now, backup).world.state.volumePin.values()]).toMatchObject([known]);
+    now.state.volumePin.set("data", pinFrom({ id: asId("data"), nodeIds, createdOnNodeIds: nodeIds, ...known }));
+    expect([...restored(now, backup).world.state.volumePin.values()].map((pin) => listsOf(pin))).toMatchObject([known]);
   });
 
   test("when a restored coordinator adopts a service, it recovers the service's template placeholders and per-replica volumes instead of copying one replica's values", () => {

@@ -12,6 +12,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 import { apply, clusterOf as modelOf, lacking, restore } from "./restored-world.ts";
+import { listsOf } from "../../fakes/pins.ts";
 
 function withStack(service: ServiceSpec, isConfined = true): WorldModel {
   const world = modelOf(2);
@@ -113,7 +114,7 @@ test("a node that returns after it was confirmed dead is checked for reused name
   const world = withStack(serviceOf("shop", "db", { replicas: 1, volume: "shop_a_data" }));
   const { state } = world;
   const [volume = expect.fail("no volume")] = state.volume.values();
-  const [lateId = expect.fail("no pin")] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+  const [lateId = expect.fail("no pin")] = listsOf(state.volumePin.get(volume.id))?.nodeIds ?? [];
   const [token, context] = [{ token: "ci", pattern: "shop" }, commandContext(world.nowMs)];
   const inventories = new Map();
   const reconcile = () => applyChanges(state, reconcileInventories(state, inventories, context).changes);

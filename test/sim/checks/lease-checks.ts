@@ -6,7 +6,6 @@ import { leaseMsOf } from "../../../src/core/facts/sites.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import { LEASE_MS } from "../../../src/core/model/lease.ts";
 import type { Task } from "../../../src/core/model/records.ts";
-import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { type Presence, versionKey } from "../../../src/core/model/world.ts";
 import type { AgentFrame } from "../../../src/core/protocol/frames.ts";
 import type { Commit } from "../../../src/ports/store.ts";
@@ -15,6 +14,7 @@ import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 import { BaseObserver } from "../world/simulation.ts";
 import type { ViolationRecorder } from "./violation.ts";
+import { nodesWith } from "../../../src/core/facts/copies.ts";
 
 /** The maximum error over one lease of two clocks that each drift by 2000 ppm, plus rounding to milliseconds. */
 const CLOCK_ERROR_MS = LEASE_MS * 0.004 + 2;
@@ -208,9 +208,9 @@ export class LeaseChecks extends BaseObserver {
   #checkDataAvailable(coordinating: RunningCoordinator, before: Task, task: Task): void {
     const { volume, volumePin } = coordinating.queue.state;
     const pins = [...volume.values()].flatMap(({ id, name }) =>
-      before.volumes.includes(name) ? (volumePin.get(id) ?? []) : [],
+      before.volumes.includes(name) ? [nodesWith(volumePin.get(id), "current")] : [],
     );
-    const isThere = ({ nodeIds }: VolumePin): boolean =>
+    const isThere = (nodeIds: readonly NodeId[]): boolean =>
       nodeIds.length === 0 || nodeIds.some((id) => !isMarkedLost(coordinating, id));
     this.#findings.check(
       "S12 data on a lost node",

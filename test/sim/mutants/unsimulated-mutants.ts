@@ -271,7 +271,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   {
     name: "a restored coordinator forgets newer data that is deleted before the last node answers",
     in: "recordEarlyAnswers",
-    find: "withEarlyCopies(pin, copies)",
+    find: 'observe(pin, { kind: "unchecked", ...copy })',
     replace: "pin",
     test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "if the newer data is deleted" },
   },

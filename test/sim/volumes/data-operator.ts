@@ -31,6 +31,8 @@ import { prune } from "./prune.ts";
 import { restoreCoordinator } from "./restore-coordinator.ts";
 import type { SimVolumeClients } from "./volume-clients.ts";
 import type { VolumeModel } from "./volume-model.ts";
+import { listsOf } from "../../fakes/pins.ts";
+import { isDataMissing, nodesWith } from "../../../src/core/facts/copies.ts";
 
 export type DataOperatorInput = {
   readonly cluster: Cluster;
@@ -197,7 +199,7 @@ export class DataOperator {
   readonly #eventfulMove: Action = (volume) => {
     const { state, nodes, simulation } = this.#input.cluster;
     const { scheduler, network, journal } = simulation;
-    const source = this.#hostOf(state.volumePin.get(volume.id)?.nodeIds[0]);
+    const source = this.#hostOf(nodesWith(state.volumePin.get(volume.id), "current")[0]);
     const target = this.#chance.pick(nodes.filter((host) => host !== source));
     if (source === undefined || target === undefined) return undefined;
     const event = this.#chance.oneOf("other data", "read errors", "lost target", "prune");
@@ -216,7 +218,7 @@ export class DataOperator {
   readonly #drain: Action = async (_, host) => {
     const { state } = this.#input.cluster;
     const availability = state.node.get(host.id)?.availability === "active" ? "drain" : "active";
-    for (const { id, nodeIds } of availability === "drain" ? state.volumePin.values() : [])
+    for (const { id, nodeIds } of availability === "drain" ? state.volumePin.values().map((pin) => listsOf(pin)) : [])
       if (nodeIds.includes(host.id))
         void this.run(`move ${id} off ${host.name}`, moveVolume({ ref: id, worldOf: this.worldOf }));
     await this.run(`${availability} ${host.name}`, updateNode({ ref: host.id, patch: { availability } }));
@@ -237,7 +239,7 @@ export class DataOperator {
     );
     const volume = state.volume.get(replica?.id ?? "") ?? anyVolume;
     const { scheduler, network, journal } = simulation;
-    const host = this.#hostOf(state.volumePin.get(volume.id)?.nodeIds[0]);
+    const host = this.#hostOf(nodesWith(state.volumePin.get(volume.id), "current")[0]);
     if (host === undefined || scheduler.nowMs < this.#nodeReturnsMs) return;
     const awayMs = this.#chance.oneOf(25_000, 40_000, 40_000, 60_000, 60_000, 330_000);
     this.#nodeReturnsMs = scheduler.nowMs + awayMs;
@@ -294,7 +296,7 @@ export class DataOperator {
     };
     const replica = [...cluster.state.volumeReplica.values()].find(({ volumeIds }) => volumeIds.includes(id));
     if (has(replica?.nodeId) === false) return false;
-    const isPrimaryGone = has(cluster.state.volumePin.get(id)?.nodeIds[0]) === false;
+    const isPrimaryGone = has(nodesWith(cluster.state.volumePin.get(id), "current")[0]) === false;
     return await this.run(`promote ${name}`, promoteVolumeReplica(id, this.worldOf, isPrimaryGone));
   };
 
@@ -311,7 +313,9 @@ export class DataOperator {
   readonly use = ({ id, name, originalName }: Volume, host: Host): Promise<boolean> => {
     const { model, checks, cluster } = this.#input;
     const at =
-      (originalName === undefined ? undefined : this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) ?? host;
+      (originalName === undefined
+        ? undefined
+        : this.#hostOf(nodesWith(cluster.state.volumePin.get(id), "current")[0])) ?? host;
     const volumeNamesOnNode = new Set(model.diskOf(at).entries.keys());
     const command = useVolumeData({ ref: id, node: at.name, worldOf: this.worldOf, volumeNamesOnNode });
     return this.run(`use ${name} on ${at.name}`, (state, context) => {
@@ -377,9 +381,10 @@ export class DataOperator {
   /** `docker system prune --volumes` deletes a volume that no running container uses. Some users remove the container too. */
   readonly #deleteOutsideDavit: Action = ({ id, name }, anyHost) => {
     const { model, checks, cluster } = this.#input;
-    const host = (this.#chance.happens(0.5) && this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) || anyHost;
+    const host =
+      (this.#chance.happens(0.5) && this.#hostOf(nodesWith(cluster.state.volumePin.get(id), "current")[0])) || anyHost;
     // The last copy is rarely deleted too, so that most runs have something to recover from.
-    if (cluster.state.volumePin.get(id)?.isMissing === true && this.#chance.happens(0.95)) return;
+    if (isDataMissing(cluster.state.volumePin.get(id)) && this.#chance.happens(0.95)) return;
     const users = model.usersOf(host, name);
     const isProtected = users.some(({ state }) => state !== "exited") && this.#chance.happens(0.3);
     if (!host.isUp || !model.diskOf(host).entries.has(name) || isProtected) return;
@@ -391,7 +396,7 @@ export class DataOperator {
   /** The container goes on writing afterwards. */
   readonly #emptyVolume: Action = ({ id, name }) => {
     const { model, checks, cluster } = this.#input;
-    const host = this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0]);
+    const host = this.#hostOf(nodesWith(cluster.state.volumePin.get(id), "current")[0]);
     if (host === undefined || !model.diskOf(host).inUse.has(name) || this.#chance.happens(0.7)) return;
     if (this.#emptiedCount++ >= MAX_EMPTIED_VOLUMES) return;
     cluster.simulation.journal.write("fault", `somebody empties ${name} on ${host.name}`);
@@ -401,7 +406,7 @@ export class DataOperator {
   /** The other data is removed later, unless davit has been told to use it. */
   readonly #moveOntoOtherData: Action = (volume, host) => {
     const { model, checks, cluster } = this.#input;
-    const { nodeIds = [], staleNodeIds = [] } = cluster.state.volumePin.get(volume.id) ?? {};
+    const { nodeIds = [], staleNodeIds = [] } = listsOf(cluster.state.volumePin.get(volume.id)) ?? {};
     const [disk, { name }] = [model.diskOf(host), volume];
     if (nodeIds.length === 0 || [...nodeIds, ...staleNodeIds].includes(host.id) || disk.entries.has(name))
       return undefined;
@@ -465,7 +470,9 @@ export class DataOperator {
     const { state, simulation, machine } = this.#input.cluster;
     const { scheduler, journal } = simulation;
     const replica = volumeReplicaOf(state, volume.id);
-    const [first, second] = [state.volumePin.get(volume.id)?.nodeIds[0], replica?.nodeId].map((id) => this.#hostOf(id));
+    const [first, second] = [nodesWith(state.volumePin.get(volume.id), "current")[0], replica?.nodeId].map((id) =>
+      this.#hostOf(id),
+    );
     if (first === undefined || second === undefined || replica?.snapshotAtMs === undefined) return;
     if (scheduler.nowMs < this.#nodeReturnsMs) return;
     this.#nodeReturnsMs = scheduler.nowMs + 90_000;

@@ -27,6 +27,7 @@ import { BaseObserver } from "../world/simulation.ts";
 import { verbsOf } from "./follow-advice.ts";
 import { FULL_DISK_ERROR } from "./volume-clients.ts";
 import type { VolumeModel } from "./volume-model.ts";
+import { isDataMissing } from "../../../src/core/facts/copies.ts";
 
 export class ProtectionChecks extends BaseObserver {
   readonly #findings: ViolationRecorder;
@@ -133,7 +134,7 @@ export class ProtectionChecks extends BaseObserver {
 
   #checkAdvice(volume: Volume): void {
     const { state } = this.#cluster;
-    if (state.volumePin.get(volume.id)?.isMissing !== true) return;
+    if (!isDataMissing(state.volumePin.get(volume.id))) return;
     const view = volumeView(state, volume);
     const remedy = volumeProblems(view, () => 0).find(({ kind }) => kind === "volume_data_missing")?.remedy;
     if (remedy !== undefined && view.copy?.at !== undefined)

@@ -4,7 +4,6 @@
 import { dataFacts, withCheck } from "../../../src/api/volumes/deletion-guard.ts";
 import type { VolumeSizeView } from "../../../src/contract/volumes.ts";
 import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
-import { movedFromNodesOf } from "../../../src/core/facts/volume-replicas.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import type { State } from "../../../src/core/model/world.ts";
 import { checkDeletion, type Deletion, type VolumeRisks } from "../../../src/core/volumes/check-deletion.ts";
@@ -12,6 +11,7 @@ import { copyRisks } from "../../../src/core/volumes/data-risk.ts";
 import { riskAcceptedByPrune, selectForPrune } from "../../../src/core/volumes/prune-selection.ts";
 import type { Host } from "../world/host.ts";
 import type { DataOperator, DataOperatorInput } from "./data-operator.ts";
+import { copyOn, nodesWith } from "../../../src/core/facts/copies.ts";
 
 type PruneArguments = { readonly names: readonly string[]; readonly force: boolean };
 
@@ -52,7 +52,7 @@ export function prune(operator: DataOperator, input: DataOperatorInput, { names,
 
 function currentWrites({ cluster, model }: DataOperatorInput, state: State, name: string): readonly string[] {
   const volume = [...state.volume.values()].find((one) => one.name === name);
-  const host = cluster.nodes.find(({ id }) => id === state.volumePin.get(volume?.id ?? "")?.nodeIds[0]);
+  const host = cluster.nodes.find(({ id }) => id === nodesWith(state.volumePin.get(volume?.id ?? ""), "current")[0]);
   return (host && model.diskOf(host).writesOf(name)) ?? [];
 }
 
@@ -65,8 +65,7 @@ function measure(input: DataOperatorInput, state: State): readonly VolumeSizeVie
       return { volume, node, isUnreachable: true };
     if (writes === undefined) return { volume, node, isMissing: true };
     const isCovered =
-      pin !== undefined &&
-      movedFromNodesOf(pin).includes(host.id) &&
+      copyOn(pin, host.id, "inactive")?.cause === "moved" &&
       currentWrites(input, state, volume).filter((write) => writes.includes(write)).length >= writes.length / 2;
     return { volume, node, bytes: writes.length, ...(isCovered && { isCoveredByCurrentData: true }) };
   };

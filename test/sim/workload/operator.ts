@@ -22,6 +22,7 @@ import type { Host } from "../world/host.ts";
 import { setGpusAction, randomPlacementAction, type UserAction, withRandomResources } from "./placement-actions.ts";
 import { randomRolloutRequest } from "./rollouts.ts";
 import { isWorkingImage, type ServiceGenerator } from "./services.ts";
+import { nodesWith } from "../../../src/core/facts/copies.ts";
 
 const MAX_STACKS = 3;
 /** A drained node is removed after this time if it is empty by then. */
@@ -296,7 +297,7 @@ export class Operator {
     const { state } = this.#cluster;
     const isInContact = (): boolean => false;
     for (const volume of state.volume.values())
-      if (state.volumePin.get(volume.id)?.nodeIds.includes(id) === true)
+      if (nodesWith(state.volumePin.get(volume.id), "current").includes(id) === true)
         void this.run(`forget ${volume.name}`, abandonVolumeData({ ref: volume.id, isConnected: isInContact }));
   }
 

@@ -1,7 +1,7 @@
 // Warns of volumes that both a global service and another service have mounted. The global service has a separate volume on
 // each node, so it sees the other service's data on only one node. Pure.
 
-import { isGlobalService, tiedNodesOf } from "../../facts/tied-nodes.ts";
+import { isGlobalService, nodesWith, tiedNodesOf } from "../../facts/copies.ts";
 import { isNodeLocalVolume, type ServiceSpec, type VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 
@@ -29,18 +29,18 @@ export function globalVolumeWarnings(
 function changedModeWarnings(state: State, spec: ServiceSpec, name: string): readonly string[] {
   const pin = state.volumePin.get(state.volume.values().find((volume) => volume.name === name)?.id ?? "");
   if (pin === undefined) return [];
+  const nodeIds = nodesWith(pin, "current");
   if (isGlobalService(spec)) {
-    const node = state.node.get(pin.nodeIds[0] ?? "");
-    if (node === undefined || pin.tiedNodeIds !== undefined || pin.nodeIds.length > 1 || state.node.size === 1)
-      return [];
+    const node = state.node.get(nodeIds[0] ?? "");
+    if (node === undefined || pin.isShared || nodeIds.length > 1 || state.node.size === 1) return [];
     if (state.service.values().some((service) => service.name === spec.name && isGlobalService(service))) return [];
     return [
       `volume ${name} has its data on ${node.name}, so the global service ${spec.name} gets an empty volume on each other node`,
     ];
   }
-  if (pin.nodeIds.length < 2 || tiedNodesOf(pin).length > 0) return [];
+  if (nodeIds.length < 2 || tiedNodesOf(pin).length > 0) return [];
   return [
-    `volume ${name} has separate data on ${pin.nodeIds.length} nodes, and ${spec.name} gets only that of the node on which it starts. To choose the node: davit volume use ${name} --node NODE`,
+    `volume ${name} has separate data on ${nodeIds.length} nodes, and ${spec.name} gets only that of the node on which it starts. To choose the node: davit volume use ${name} --node NODE`,
   ];
 }
 

@@ -8,7 +8,7 @@ import {
   unpinnedLine,
 } from "../../facts/host-folders.ts";
 import { mainSiteNodes } from "../../facts/sites.ts";
-import { isGlobalService } from "../../facts/tied-nodes.ts";
+import { isGlobalService } from "../../facts/copies.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { Service } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/service-spec.ts";

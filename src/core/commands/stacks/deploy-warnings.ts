@@ -4,7 +4,7 @@ import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
 import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
 import { declaredVolumeName, nonTemplateVolumes } from "../../facts/per-replica-volumes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
-import { tiedNodesOf } from "../../facts/tied-nodes.ts";
+import { nodesWith, tiedNodesOf } from "../../facts/copies.ts";
 import { nodeNamesWithout } from "../../facts/nodes.ts";
 import { redirectsOrCompresses } from "../../model/ingress.ts";
 import type { Change, Volume } from "../../model/records.ts";
@@ -138,7 +138,7 @@ function unmountedWarning(state: State, volume: Volume): readonly string[] {
 function globalBackupWarning(state: State, volume: Volume): readonly string[] {
   const pin = state.volumePin.get(volume.id);
   if (volume.backup?.schedule === undefined || !isMountedOnlyGlobally(state, volume)) return [];
-  if (pin !== undefined && (pin.nodeIds.length > 1 || tiedNodesOf(pin).length > 0)) return [];
+  if (nodesWith(pin, "current").length > 1 || tiedNodesOf(pin).length > 0) return [];
   return [
     `volume ${volume.name} cannot be backed up once its global service runs on a second node: use x-davit.per_replica instead of a global service`,
   ];

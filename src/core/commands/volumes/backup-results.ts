@@ -32,9 +32,11 @@ import { type CommandContext, type CommandOutcome, unchanged } from "../command.
 import { ChangeSet } from "../change-set.ts";
 import { releaseBackupRepositories } from "./backup-ownership.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
-import { putPin } from "./node-data.ts";
 import { importVolume } from "./volume-transfers.ts";
 import { abandonDataOnOtherNodes, type RestoreInput } from "./volume-backups.ts";
+import { createdNodesOf, pinOf } from "../../facts/copies.ts";
+import { observe } from "../../volumes/observe.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 
 /** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;
@@ -232,8 +234,9 @@ export function recordEmptiedVolume(volume: Volume): Update {
     for (const change of releaseBackupRepositories(state, volume.id)) changeSet.addChange(change);
     // Mark the data as missing in the pin (the record of where the volume's data is). The node's next list of volumes
     // would show the deletion too, but the user's next command may come earlier.
-    const pin = state.volumePin.get(volume.id);
-    if (pin?.createdOnNodeIds?.length === 1) changeSet.addChange(putPin({ ...pin, isMissing: true }));
+    const pin = pinOf(state, volume.id);
+    const nodeIds = createdNodesOf(pin);
+    if (nodeIds.length === 1) changeSet.addChange(putPin(observe(pin, { kind: "missing", nodeIds })));
     const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;
     changeSet.addEvent(volumeEvent(volume, "volume.emptied", message));
     return changeSet.finish(undefined);

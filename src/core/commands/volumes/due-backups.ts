@@ -2,7 +2,7 @@
 // proceed now. A run and the schedule's next time are saved in one transaction. If several scheduled times were missed,
 // only one run is started. Pure.
 
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { dataNodesOf, isDataMissing, nodesWith } from "../../facts/copies.ts";
 import { hasOnlyStaleOrReplicaData } from "../../facts/volume-replicas.ts";
 import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
@@ -179,7 +179,7 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   if (mustWaitForTransfer(world, record.id, [nodeId])) return { kind: "wait", reason: transferReason };
   // A restore cannot run during a transfer. If it waited as long as the transfer, it would block the scheduled backups.
   if (run.kind === "restore" && transferOf(state, record.id) !== undefined) return fail(transferReason);
-  if (run.kind === "backup" && pin?.isMissing === true)
+  if (run.kind === "backup" && isDataMissing(pin))
     return fail("its data is gone from its node: davit status shows how to get it back");
   if (run.kind === "backup") return repositoryReadiness(world, record, nodeId, "write");
   const readiness =
@@ -276,7 +276,7 @@ export function checkRepositoryReachable(
 
 /** Chooses a connected node for reading a volume's backups: the node with its data, or else one of the main site. */
 export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["id"] | undefined): Node | undefined {
-  const { nodeIds = [] } = state.volumePin.get(id ?? "") ?? {};
+  const nodeIds = nodesWith(state.volumePin.get(id ?? ""), "current");
   const readyNodes = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");
   return readyNodes.find((node) => nodeIds.includes(node.id)) ?? readyNodes.find(({ edge }) => edge === undefined);
 }

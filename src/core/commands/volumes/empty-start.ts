@@ -9,6 +9,7 @@ import type { Volume } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
+import { copyOn, isWithoutCurrentCopy, pinOf } from "../../facts/copies.ts";
 
 /** The node, and the volumes whose old copies on that node must be replaced by empty volumes. */
 export type EmptyStart = { readonly nodeId: NodeId; readonly volumesWithOldCopy: readonly Volume[] };
@@ -22,7 +23,7 @@ export function planEmptyStart(world: World, nowMs: number, volume: Volume): Emp
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
   const volumesWithoutData = [...state.volume.values()].filter(
     (other) =>
-      state.volumePin.get(other.id)?.nodeIds.length === 0 &&
+      isWithoutCurrentCopy(state, other.id) &&
       canMountTogether(volume, other) &&
       services.some((service) => mountsVolume(state, service, other)),
   );
@@ -36,9 +37,7 @@ export function planEmptyStart(world: World, nowMs: number, volume: Volume): Emp
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ id: nodeId }) => ({
       nodeId,
-      volumesWithOldCopy: volumesWithoutData.filter(({ id }) =>
-        state.volumePin.get(id)?.staleNodeIds?.includes(nodeId),
-      ),
+      volumesWithOldCopy: volumesWithoutData.filter(({ id }) => copyOn(pinOf(state, id), nodeId, "inactive")),
     }));
   return candidates.some(({ volumesWithOldCopy }) => volumesWithOldCopy.length === 0) ? undefined : candidates[0];
 }

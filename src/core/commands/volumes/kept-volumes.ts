@@ -11,25 +11,19 @@ import type { State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volumes/inventory.ts";
 import { hasRecordedData } from "../../facts/blocked-volumes.ts";
 import { keptDataOf, volumeExists, hasDriverSettings } from "../../facts/removed-volumes.ts";
+import { holdersOf, pinOf } from "../../facts/copies.ts";
 
 /** `state` must be the state from before the volumes were removed. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
   const added = volumes.flatMap((volume) => {
     const { id, name, stack, external } = volume;
-    const { nodeIds = [], staleNodeIds = [], wasResetToEmpty } = state.volumePin.get(id) ?? {};
+    const pin = pinOf(state, id);
+    const [{ wasResetToEmpty }, nodeIds] = [pin, holdersOf(pin)];
     const owner = stack === undefined || external ? {} : { stack };
     const driver = hasDriverSettings(volume) ? ({ hasDriverSettings: true } as const) : {};
-    return nodeIds.length + staleNodeIds.length === 0
+    return nodeIds.length === 0
       ? []
-      : [
-          {
-            name,
-            ...owner,
-            ...driver,
-            ...(wasResetToEmpty && { wasResetToEmpty }),
-            nodeIds: [...nodeIds, ...staleNodeIds],
-          },
-        ];
+      : { name, ...owner, ...driver, ...(wasResetToEmpty && { wasResetToEmpty }), nodeIds };
   });
   if (added.length === 0) return [];
   const cluster = clusterOf(state);

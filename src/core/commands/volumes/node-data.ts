@@ -3,8 +3,7 @@
 // volume's "pin" is the record of which nodes hold its data. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
-import { type Lineage, nextLineage } from "../../model/data-history.ts";
+import { copyOn, createdNodesOf, dataNodesOf, holdersOf, pinOf } from "../../facts/copies.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
@@ -12,6 +11,8 @@ import type { UnreportedHost, VolumePin } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { releaseBackupRepositories } from "./backup-ownership.ts";
 import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
+import { discard, renameNode } from "../../volumes/discard.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 
 /** The result of cleaning a node's host during its removal. */
 export type NodeRemoval = {
@@ -24,10 +25,7 @@ export type NodeRemoval = {
 /** Returns the volumes whose data is only on this node, sorted by name. Their services cannot run without it. */
 export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
   return [...state.volume.values()]
-    .filter((volume) => {
-      const pin = state.volumePin.get(volume.id);
-      return pin !== undefined && isDataOnlyOnNode(state, volume, pin, id);
-    })
+    .filter((volume) => isDataOnlyOnNode(state, volume, pinOf(state, volume.id), id))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
@@ -37,9 +35,8 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
  * (`hasReplacedData`), because their data may already have been there.
  */
 function isDataOnlyOnNode(state: State, volume: Volume, pin: VolumePin, id: NodeId): boolean {
-  const { createdOnNodeIds = [], hasReplacedData } = pin;
   const nodeIds = dataNodesOf(pin);
-  if (!nodeIds.includes(id) || !(createdOnNodeIds.includes(id) || volume.external || hasReplacedData === true))
+  if (!nodeIds.includes(id) || !(createdNodesOf(pin).includes(id) || volume.external || pin.hasReplacedData === true))
     return false;
   return !nodeIds.some((other) => other !== id && state.node.has(other));
 }
@@ -75,130 +72,18 @@ export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemova
   return [...changes, { op: "put", kind: "removedNode", record }];
 }
 
-type PinChange = Extract<Change, { kind: "volumePin" }>;
-
 function removeNodeFromPin(
   state: State,
   pin: VolumePin,
   id: NodeId,
   deletedNames: ReadonlySet<string>,
-): readonly PinChange[] {
+): readonly Change[] {
   const volume = state.volume.get(pin.id);
   const isDeleted = volume === undefined || (deletedNames.has(volume.name) && !volume.external);
-  if (!nodeIdsOf(pin).has(id) || (!isDeleted && isDataOnlyOnNode(state, volume, pin, id))) return [];
-  const staleNodeIds = (pin.staleNodeIds ?? []).filter((other) => other !== id || !isDeleted);
-  return [
-    putPin({
-      ...pin,
-      nodeIds: pin.nodeIds.filter((other) => other !== id),
-      ...(pin.tiedNodeIds && { tiedNodeIds: pin.tiedNodeIds.filter((other) => other !== id) }),
-      createdOnNodeIds: (pin.createdOnNodeIds ?? []).filter((other) => other !== id),
-      staleNodeIds,
-      ...(volume !== undefined && isDataOnlyOnNode(state, volume, pin, id) && { wasResetToEmpty: true }),
-    }),
-  ];
-}
-
-/** Returns a change that saves a volume pin, or deletes it if it lists no node. */
-export function putPin({
-  createdOnNodeIds = [],
-  staleNodeIds = [],
-  givenUpOn = [],
-  otherDataNodeIds = [],
-  ...pin
-}: VolumePin): PinChange {
-  if (pin.nodeIds.length + staleNodeIds.length === 0 && pin.conflict === undefined)
-    return { op: "delete", kind: "volumePin", id: pin.id };
-  const stillGivenUpOn = givenUpOn.filter(({ nodeId }) => staleNodeIds.includes(nodeId));
-  const stillOther = otherDataNodeIds.filter((id) => !pin.nodeIds.includes(id) && !staleNodeIds.includes(id));
-  const record: VolumePin = {
-    ...pin,
-    ...(stillOther.length === 0 ? {} : { otherDataNodeIds: stillOther }),
-    ...(stillGivenUpOn.length === 0 ? {} : { givenUpOn: stillGivenUpOn }),
-    ...(createdOnNodeIds.length === 0 ? {} : { createdOnNodeIds }),
-    ...(staleNodeIds.length === 0 ? {} : { staleNodeIds }),
-  };
-  return { op: "put", kind: "volumePin", record };
-}
-
-/**
- * Pins a volume to `targetNodeId`, or to no node if it is undefined. Marks the volume's data on all other nodes as
- * stale. The data gets a new generation ID. `lineage` is the history of these IDs. It records that the new generation
- * supersedes the pin's earlier generations and those in `reportedLineages`.
- */
-export function repin(
-  {
-    id,
-    nodeIds,
-    createdOnNodeIds = [],
-    staleNodeIds = [],
-    hasReplacedData,
-    lineage,
-    conflict,
-    staleUsedAtMs,
-    givenUpOn,
-    otherDataNodeIds,
-  }: VolumePin,
-  targetNodeId: NodeId | undefined,
-  generation: string,
-  reportedLineages: readonly Lineage[] = [],
-): VolumePin & { readonly lineage: Lineage } {
-  const nodeIdsWithPossibleData = hasReplacedData === true || lineage !== undefined ? nodeIds : [];
-  return {
-    id,
-    nodeIds: targetNodeId === undefined ? [] : [targetNodeId],
-    staleNodeIds: [...new Set([...createdOnNodeIds, ...staleNodeIds, ...nodeIdsWithPossibleData])].filter(
-      (nodeId) => nodeId !== targetNodeId,
-    ),
-    hasReplacedData: true,
-    lineage: nextLineage(generation, lineage, ...reportedLineages, ...(conflict?.lineages ?? [])),
-    ...(staleUsedAtMs === undefined ? {} : { staleUsedAtMs }),
-    ...(givenUpOn === undefined ? {} : { givenUpOn }),
-    ...(otherDataNodeIds === undefined ? {} : { otherDataNodeIds }),
-  };
-}
-
-/**
- * Notes that the current data is about to be given up for data that lacks its writes after `sinceMs`. Call it before
- * `repin`. `davit status` reports these writes once their node answers.
- */
-export function withDataGivenUp(pin: VolumePin, sinceMs: number | undefined): VolumePin {
-  const added = pin.nodeIds.map((nodeId) => ({ nodeId, ...(sinceMs !== undefined && { sinceMs }) }));
-  return { ...pin, givenUpOn: [...(pin.givenUpOn ?? []), ...added] };
-}
-
-/**
- * For a volume that a global service shares with other services, ties those other services to the node `to`: they then
- * use the data on that node. If `to` is undefined, the scheduler chooses a node again. The data on the other nodes does
- * not become stale, because the global service still uses that data. `exists` says whether `to` is known to have data.
- */
-export function retie(
-  state: State,
-  pin: VolumePin,
-  {
-    to,
-    generation,
-    exists,
-  }: { readonly to: NodeId | undefined; readonly generation: string; readonly exists: boolean },
-): VolumePin {
-  const { createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, conflict, ...rest } = pin;
-  const tiedNodeIds = to === undefined ? [] : [to];
-  const nodeIds = [...new Set([...pin.nodeIds, ...tiedNodeIds])].filter((id) => state.node.has(id));
-  return {
-    ...rest,
-    nodeIds,
-    tiedNodeIds,
-    createdOnNodeIds: nodeIds.filter((id) => (id === to ? exists : createdOnNodeIds.includes(id))),
-    staleNodeIds: [...staleNodeIds, ...pin.nodeIds.filter((id) => !state.node.has(id))].filter((id) => id !== to),
-    hasReplacedData: true,
-    // The new generation always supersedes another one. A generation that a node starts by itself supersedes none,
-    // so davit can tell the two apart.
-    lineage: nextLineage(generation, pin.lineage ?? nextLineage(pin.id), ...(conflict?.lineages ?? [])),
-  };
-}
-
-function nodeIdsOf({ nodeIds, createdOnNodeIds = [], staleNodeIds = [] }: VolumePin): ReadonlySet<NodeId> {
-  return new Set([...nodeIds, ...createdOnNodeIds, ...staleNodeIds]);
+  const isOnlyCopy = volume !== undefined && isDataOnlyOnNode(state, volume, pin, id);
+  if (!holdersOf(pin).includes(id) || (!isDeleted && isOnlyCopy)) return [];
+  const next = discard(discard(pin, "current", [id]), "inactive", isDeleted ? [id] : []);
+  return [putPin(isOnlyCopy ? { ...next, wasResetToEmpty: true } : next)];
 }
 
 /** True if a removed node's record must be kept: its host still needs cleaning, or has data that a volume refers to. */
@@ -207,7 +92,7 @@ export function isRemovedNodeNeeded(
   { id, cleanup }: RemovedNode,
 ): boolean {
   if (cleanup !== undefined) return true;
-  if ([...state.volumePin.values()].some((pin) => nodeIdsOf(pin).has(id))) return true;
+  if ([...state.volumePin.values()].some((pin) => holdersOf(pin).includes(id))) return true;
   return [...state.volumeDeletion.values()].some(({ targets }) => targets.some(({ nodeId }) => nodeId === id));
 }
 
@@ -251,10 +136,7 @@ export function findFormerNode(
 /** Returns the names of the volumes whose data a joining host may have. The join removes the node `replacedId`. */
 export function volumesOnRemovedNodes(state: State, replacedId?: NodeId): readonly string[] {
   const isRemoved = (id: NodeId): boolean => state.removedNode.has(id) || id === replacedId;
-  const pinnedVolumes = [...state.volume.values()].filter(({ id }) => {
-    const pin = state.volumePin.get(id);
-    return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
-  });
+  const pinnedVolumes = [...state.volume.values()].filter(({ id }) => holdersOf(pinOf(state, id)).some(isRemoved));
   const pendingDeletions = [...state.volumeDeletion.values()].filter(({ targets }) =>
     targets.some(({ nodeId }) => isRemoved(nodeId)),
   );
@@ -301,31 +183,14 @@ export function reassignVolumeData(
   const found: string[] = [];
   const missing: string[] = [];
   const awaitingDeletion: string[] = [];
-  const withNewId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
-    ids.map((nodeId) => (nodeId === removedNode.id ? newNodeId : nodeId));
-  const withoutOldId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
-    ids.filter((nodeId) => nodeId !== removedNode.id);
   for (const volume of state.volume.values()) {
-    const pin = state.volumePin.get(volume.id);
-    if (pin === undefined || !nodeIdsOf(pin).has(removedNode.id)) continue;
+    const pin = pinOf(state, volume.id);
+    if (!holdersOf(pin).includes(removedNode.id)) continue;
     const isOnHost = existsByVolumeName.get(volume.name);
-    const isPinnedHere = pin.nodeIds.includes(removedNode.id);
-    if (isOnHost === true) {
-      changes.push(
-        putPin({
-          ...pin,
-          nodeIds: withNewId(pin.nodeIds),
-          ...(pin.tiedNodeIds && { tiedNodeIds: withNewId(pin.tiedNodeIds) }),
-          createdOnNodeIds: withNewId(pin.createdOnNodeIds),
-          staleNodeIds: withNewId(pin.staleNodeIds),
-          givenUpOn: (pin.givenUpOn ?? []).map((entry) =>
-            entry.nodeId === removedNode.id ? { ...entry, nodeId: newNodeId } : entry,
-          ),
-        }),
-      );
-      if (isPinnedHere) found.push(volume.name);
-    } else if (isOnHost === false && isPinnedHere) missing.push(volume.name);
-    else if (isOnHost === false) changes.push(putPin({ ...pin, staleNodeIds: withoutOldId(pin.staleNodeIds) }));
+    const isCurrent = copyOn(pin, removedNode.id, "current") !== undefined;
+    if (isOnHost === true) changes.push(putPin(renameNode(pin, removedNode.id, newNodeId)));
+    if (isOnHost === false && !isCurrent) changes.push(putPin(discard(pin, "inactive", [removedNode.id])));
+    if (isOnHost !== undefined && isCurrent) (isOnHost ? found : missing).push(volume.name);
   }
   for (const deletion of state.volumeDeletion.values()) {
     const targets = deletion.targets.flatMap((target) => {

@@ -28,10 +28,12 @@ import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { isLastBackupGone } from "./backup-presence.ts";
 import { ChangeSet } from "../change-set.ts";
 import { endRestore } from "./end-restores.ts";
-import { putPin, repin, withDataGivenUp } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { mountedTogether } from "../../facts/volume-users.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
+import { copiesWith, copyOn, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
+import { makeCurrent } from "../../volumes/make-current.ts";
+import { putPin, withFields } from "../../volumes/copy-list.ts";
 
 /**
  * How long the primary node must be unresponsive before its replica is promoted automatically. A host that is only
@@ -69,7 +71,7 @@ export function promoteVolumeReplica(
         hint: `wait for the volume's node, ${oldCopyHint(state, volume)}or restore a backup if there is one: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
       });
     const primaryNodeId = primaryNodeOf(state, replica);
-    const isPrimaryDataMissing = isDataReportedMissing || state.volumePin.get(volume.id)?.isMissing === true;
+    const isPrimaryDataMissing = isDataReportedMissing || isDataMissing(pinOf(state, volume.id));
     if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready" && !isPrimaryDataMissing)
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
         hint:
@@ -97,9 +99,10 @@ function oldCopyHint(state: State, volume: Volume): string {
 
 /** Returns the node with the volume's data, unless that node does not answer, or the data is gone or was given up. */
 function nodeWithAvailableData({ state, presence }: World, { id }: Volume): NodeId | undefined {
-  const { nodeIds = [], isMissing, wasResetToEmpty } = state.volumePin.get(id) ?? {};
+  const pin = pinOf(state, id);
+  const nodeIds = nodesWith(pin, "current");
   const isAvailable =
-    (isMissing ?? wasResetToEmpty) !== true && nodeIds.every((node) => presence.get(node) === "ready");
+    !isDataMissing(pin) && !pin.wasResetToEmpty && nodeIds.every((node) => presence.get(node) === "ready");
   return isAvailable ? nodeIds[0] : undefined;
 }
 
@@ -167,10 +170,10 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
 function needsUserDecision(state: State, replica: VolumeReplica): boolean {
   const { volumeIds, nodeId, snapshotAtMs = 0 } = replica;
   const pins = volumeIds.flatMap((id) => state.volumePin.get(id) ?? []);
-  const hasNewerOldCopy = pins.some(({ staleNodeIds = [], emptyNodeIds = [], staleUsedAtMs = {} }) =>
-    staleNodeIds.some((id) => id !== nodeId && !emptyNodeIds.includes(id) && (staleUsedAtMs[id] ?? 0) > snapshotAtMs),
-  );
-  return hasEarlierData(replica) || hasNewerOldCopy || pins.every(({ emptyNodeIds }) => emptyNodeIds?.includes(nodeId));
+  const hasNewerOldCopy = pins
+    .flatMap((pin) => copiesWith(pin, "inactive"))
+    .some((copy) => copy.nodeId !== nodeId && !copy.isEmpty && (copy.usedAtMs ?? 0) > snapshotAtMs);
+  return hasEarlierData(replica) || hasNewerOldCopy || pins.every((pin) => copyOn(pin, nodeId, "inactive")?.isEmpty);
 }
 
 /**
@@ -212,28 +215,22 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     const volume = state.volume.get(volumeId);
     const pin = state.volumePin.get(volumeId);
     if (volume === undefined || pin === undefined) continue;
-    const next = repin(
-      { ...withDataGivenUp(pin, replica.snapshotAtMs), createdOnNodeIds: pin.isMissing === true ? [] : pin.nodeIds },
-      nodeId,
-      `${nodeId}-${nowMs}`,
-    );
+    const lostNodeIds = nodesWith(pin, "current");
+    const next = makeCurrent(pin, [nodeId], {
+      kind: "promoted",
+      generation: `${nodeId}-${nowMs}`,
+      sinceMs: replica.snapshotAtMs,
+    });
     // Keep the flag if the volume was reset to empty before this replica was made: the replica lacks the old data too.
     const wasResetToEmpty =
-      pin.wasResetToEmpty === true && pin.nodeIds.length > 0 && replica.isSourceAbandoned !== true;
+      pin.wasResetToEmpty === true && lostNodeIds.length > 0 && replica.isSourceAbandoned !== true;
     const skippedBackup = backupNewerThan(replica, state.volumeBackup.get(volumeId), nowMs);
-    changeSet.addChange(
-      putPin({
-        ...next,
-        ...(skippedBackup && { skippedBackup }),
-        createdOnNodeIds: [nodeId],
-        ...(wasResetToEmpty && { wasResetToEmpty }),
-      }),
-    );
+    changeSet.addChange(putPin(withFields(next, { skippedBackup, wasResetToEmpty })));
     endRestore(state, changeSet, volume);
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
-    const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
-    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}, which is ${ageText} old: data written since is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}${skippedBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
+    const lostNodeNames = lostNodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}, which is ${ageText} old: data written since is ${isDataMissing(pin) ? "lost" : `only on ${lostNodeNames}`}${skippedBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
     changeSet.addEvent({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);

@@ -5,6 +5,7 @@ import { backupFailureCauseOf, ownsRepository } from "../../facts/volume-backups
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
+import { nodesWith, pinOf } from "../../facts/copies.ts";
 
 /** Backups that are kept only because davit 0.2.0 made them do not count: it would have removed them anyway. */
 export function hasProtectedBackups(state: State, { id, backup }: Volume): boolean {
@@ -16,7 +17,7 @@ export function hasProtectedBackups(state: State, { id, backup }: Volume): boole
   if (lastFailures?.backup !== undefined && backupFailureCauseOf(lastFailures.backup) === "refused") return true;
   // The check may have found the backups of an earlier volume.
   if (lastBackup === undefined) return record.repositoryCheck?.failure !== undefined;
-  const nodeIds = state.volumePin.get(id)?.nodeIds ?? [];
+  const nodeIds = nodesWith(pinOf(state, id), "current");
   return (
     !ownsRepository(record, record.usedSettings?.repository ?? "") ||
     !nodeIds.some((nodeId) => hasSameOriginAsLastBackup(state, id, nodeId))

@@ -4,7 +4,8 @@
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { ChangeSet } from "../change-set.ts";
-import { putPin } from "./node-data.ts";
+import { makeCurrent } from "../../volumes/make-current.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 
 /**
  * Returns the name of the volume for the replaced data. The name is the same for every attempt of an operation, so a
@@ -41,5 +42,5 @@ export function recordReplacedData(
     ...(isKeptAfterDataLoss ? { isKeptAfterDataLoss } : {}),
     createdAtMs: atMs,
   });
-  changeSet.addChange(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId] }));
+  changeSet.addChange(putPin(makeCurrent({ id, copies: [] }, [nodeId], { kind: "found" })));
 }

@@ -3,7 +3,7 @@
 // only at the first scheduled backup. Pure.
 
 import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { dataNodesOf } from "../../facts/copies.ts";
 import { NO_REPOSITORY_PATTERN, backupRecordOf, ownsRepository } from "../../facts/volume-backups.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";

@@ -4,14 +4,12 @@
 
 import { nodeName } from "../../facts/nodes.ts";
 import { volumeExists } from "../../facts/removed-volumes.ts";
-import { movedFromNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../facts/volume-transfers.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
-import { nextLineage } from "../../model/data-history.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
-import type { Change, EventDraft, Volume } from "../../model/records.ts";
-import type { VolumePin } from "../../model/volume-pin.ts";
+import type { EventDraft, Volume } from "../../model/records.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
@@ -22,10 +20,13 @@ import { addUnfinishedMove } from "./unfinished-moves.ts";
 import { isMountedByGlobalService } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { backupChangesAfterTransfer } from "./backup-ownership.ts";
-import { putPin, repin } from "./node-data.ts";
 import { switchData } from "./volumes.ts";
 import { volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
+import { isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
+import { makeCurrent } from "../../volumes/make-current.ts";
+import { observe } from "../../volumes/observe.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 
 export type WorldOf = (state: State) => World;
 
@@ -40,7 +41,7 @@ export type TransferAction =
 export function nextTransferAction({ state, presence }: World, transfer: VolumeTransfer): TransferAction {
   const { volumeIds, from, to, isLocked } = transfer;
   const isStillOnSource = (id: VolumeId): boolean =>
-    from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
+    from === undefined || nodesWith(pinOf(state, id), "current").includes(from);
   if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "cancel", reason: "ended: the volume was removed" };
   if (!state.node.has(to) || !state.node.has(from ?? to))
     return { kind: "cancel", reason: "ended: the node was removed" };
@@ -90,7 +91,7 @@ export function mustWaitForTransfer(world: World, id: VolumeId, nodeIds: readonl
  */
 function isPinnedToOtherNode(state: State, id: VolumeId, { to, replacedNodeId }: VolumeTransfer): boolean {
   const volume = state.volume.get(id);
-  const { nodeIds = [] } = state.volumePin.get(id) ?? {};
+  const nodeIds = nodesWith(pinOf(state, id), "current");
   if (volume === undefined || nodeIds.length === 0 || isMountedByGlobalService(state, volume)) return false;
   return !nodeIds.some((nodeId) => nodeId === to || nodeId === replacedNodeId);
 }
@@ -204,8 +205,11 @@ export function completeTransfer(
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
     const newId = idSourceFrom(id);
     for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {
-      const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-      changeSet.addChange(from === undefined ? putPinAfterImport(pin, transfer) : putPinAfterMove(pin, from, transfer));
+      // The transfer's ID names the new generation.
+      const pin = pinOf(state, volume.id);
+      const next = makeCurrent(pin, [to], { kind: from === undefined ? "imported" : "moved", generation: id });
+      const staysEmpty = transfer.replacesWithEmptyVolume && pin.wasResetToEmpty;
+      changeSet.addChange(putPin(staysEmpty ? { ...next, wasResetToEmpty: true } : next));
       if (transfer.undoFromVolume !== undefined) finishUndoingReplacement(state, changeSet, volume, transfer);
       const name = previousDataNames.get(volume.id);
       if (name !== undefined && !volumeExists(state, name))
@@ -227,7 +231,7 @@ function previousDataNote(state: State, volume: Volume, transfer: VolumeTransfer
   const switched = undoFromVolume === undefined ? [] : volumesToSwitch(state, volume, to);
   const hasChangedNode = switched.some(({ id }) => id === volume.id);
   const label = from === undefined && !hasChangedNode ? "its old data" : `the old data on ${nodeName(state, to)}`;
-  const hasPreviousData = replacedNodeId !== to && state.volumePin.get(volume.id)?.isMissing !== true;
+  const hasPreviousData = replacedNodeId !== to && !isDataMissing(pinOf(state, volume.id));
   const expires = expiresWithPreview(volume);
   const until = `until ${expires ? "the preview expires or " : ""}you run davit volume prune`;
   const notes = [
@@ -254,11 +258,10 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
   for (const source of state.volume.values()) {
     if (source.name !== undoFromVolume) continue;
     // A copy that a move of the replaced data has left stays listed, with the time at which the data was replaced.
-    const leftOn = state.volumePin.get(source.id)?.staleNodeIds ?? [];
-    const nodeIds = leftOn.slice(0, 1);
+    const leftOn = nodesWith(pinOf(state, source.id), "inactive");
     if (leftOn.length === 0) changeSet.remove("volume", source);
-    const pin = { id: source.id, nodeIds, createdOnNodeIds: nodeIds, staleNodeIds: leftOn.slice(1) };
-    changeSet.addChange(putPin({ ...pin, ...(leftOn.length > 0 && { wasBroughtBack: true }) }));
+    const pin = makeCurrent({ id: source.id, copies: [], wasBroughtBack: true }, leftOn.slice(0, 1), { kind: "found" });
+    changeSet.addChange(putPin(observe(pin, { kind: "inactive", nodeIds: leftOn.slice(1) })));
   }
   for (const member of volumesToSwitch(state, volume, targetNodeId)) {
     switchData(state, changeSet, member, { targetNodeId, generation: id, nowMs: startedAtMs, isKnownToHaveData: true });
@@ -270,46 +273,6 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
       message,
     });
   }
-}
-
-function putPinAfterImport(
-  {
-    nodeIds,
-    createdOnNodeIds = [],
-    staleNodeIds = [],
-    isMissing: _isMissing,
-    skippedBackup: _skipped,
-    wasResetToEmpty,
-    ...pin
-  }: VolumePin,
-  { id, to, replacesWithEmptyVolume }: VolumeTransfer,
-): Change {
-  return putPin({
-    ...pin,
-    ...(replacesWithEmptyVolume && wasResetToEmpty && { wasResetToEmpty }),
-    nodeIds: [...new Set([...nodeIds, to])],
-    createdOnNodeIds: [...new Set([...createdOnNodeIds, to])],
-    historyNodeIds: [...new Set([...(pin.historyNodeIds ?? []), to])],
-    staleNodeIds: staleNodeIds.filter((nodeId) => nodeId !== to),
-    lineage: nextLineage(id, pin.lineage),
-  });
-}
-
-/**
- * Assigns the volume to its new node. The transfer's ID becomes the generation ID that marks the data there as the
- * newest.
- */
-function putPinAfterMove(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
-  const { wasResetToEmpty, skippedBackup } = pin;
-  return putPin({
-    ...repin({ ...pin, createdOnNodeIds: [from] }, to, id),
-    createdOnNodeIds: [to],
-    // The activation has written a history, so a task must refuse a volume without one even before the next inventory.
-    historyNodeIds: [to],
-    movedFrom: { generation: id, nodeIds: [...movedFromNodesOf(pin).filter((nodeId) => nodeId !== to), from] },
-    ...(wasResetToEmpty && { wasResetToEmpty }),
-    ...(skippedBackup && { skippedBackup }),
-  });
 }
 
 /** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */

@@ -11,6 +11,7 @@ import type { Change } from "../../model/records.ts";
 import type { UnfinishedMove } from "../../model/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
+import { copyOn, pinOf } from "../../facts/copies.ts";
 
 /**
  * Removes a replica whose source node was given up before the first sync was complete. Protects the replica's staging
@@ -22,9 +23,7 @@ export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): (state: St
     if (replica === undefined || !isAbandonedFirstCopy(replica)) return unchanged(undefined);
     const { nodeId: to } = replica;
     // If the node has an earlier copy, that copy stays instead. The staging volume may share its files through hard links.
-    const volumeIds = replica.volumeIds.filter(
-      (volumeId) => !state.volumePin.get(volumeId)?.staleNodeIds?.includes(to),
-    );
+    const volumeIds = replica.volumeIds.filter((volumeId) => !copyOn(pinOf(state, volumeId), to, "inactive"));
     const canKeep = nodeSupports(state, to, "volumeOperations");
     // The time comes first, because the start of the ID becomes part of the name of the replaced data.
     const moveId = asId<"volumeTransfer">(`${Math.round(nowMs).toString(36)}${id}`);

@@ -1,7 +1,7 @@
 // Defines the command that switches a volume back to stale data: an old copy on another node, or data that an import or
 // a restore replaced. The data that was in use is kept as stale data, so the command can be undone. Pure.
 
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
@@ -46,7 +46,7 @@ export function nodeWithStaleData(
   const volume = resolveDataVolume(state, ref, "use the data of");
   const prefix = `cannot use the data of ${volume.name}`;
   const chosenNodeRef =
-    nodeRef ?? (volume.originalName === undefined ? undefined : state.volumePin.get(volume.id)?.nodeIds[0]);
+    nodeRef ?? (volume.originalName === undefined ? undefined : nodesWith(pinOf(state, volume.id), "current")[0]);
   if (chosenNodeRef === undefined)
     throw new DavitError("invalid_input", `${prefix}: name the node that has the copy to use`, {
       hint: `davit volume ls lists the copies. Then run davit volume use ${volume.name} --node NODE`,
@@ -120,7 +120,7 @@ function checkKeepsOtherVolumes(
   if (other === undefined) return;
   const pin = world.state.volumePin.get(other.id);
   const nodeId = dataNodesOf(pin).find((id) => world.presence.get(id) === "ready");
-  if (nodeId === undefined || (pin?.isMissing ?? pin?.conflict) !== undefined)
+  if (nodeId === undefined || isDataMissing(pin) || pin?.conflict !== undefined)
     throw new DavitError(
       "conflict",
       `${prefix}: its services also need ${other.name}, whose current data is unavailable`,
@@ -173,7 +173,7 @@ function useOldCopy(
     throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
       hint: `to delete its old data, run davit volume prune ${volume.name}`,
     });
-  if (volumes.length === 0 && state.volumePin.get(volume.id)?.isMissing === true)
+  if (volumes.length === 0 && isDataMissing(pinOf(state, volume.id)))
     throw new DavitError("conflict", `${prefix}: its data was deleted there, and the volume was created again`, {
       hint: `davit status shows how to get the data back. To use whatever that volume holds: davit volume adopt ${volume.name} --node ${node.name}`,
     });

@@ -1,7 +1,7 @@
 // Defines the commands that request a volume backup, verification or restore. A run is a stored record, so it survives
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { dataNodesOf } from "../../facts/copies.ts";
 import { backupRecordOf, repositoryOf } from "../../facts/volume-backups.ts";
 import {
   checkDeletesOnlyCurrentData,

@@ -4,7 +4,7 @@
 
 import { clusterOf, isNodeAway, nodeName } from "../../facts/nodes.ts";
 import { volumeExists } from "../../facts/removed-volumes.ts";
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { copiesWith, copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
 import { DavitError } from "../../model/errors.ts";
 import { nodeSupports } from "../../model/features.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -16,6 +16,8 @@ import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { mayHaveDataOf } from "../../facts/volume-users.ts";
+import { observe } from "../../volumes/observe.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];
@@ -30,12 +32,11 @@ export type DeletionPlan = {
  * the node has a stale copy.
  */
 export function planDataDeletion(state: State, volume: Volume, nowMs: number): DeletionPlan {
-  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  const nodesWithData = new Set([
-    ...createdOnNodeIds,
-    ...staleNodeIds,
-    ...nodeIds.filter((id) => isNodeRemoved(state, id)),
-  ]);
+  const nodesWithData = new Set(
+    copiesWith(pinOf(state, volume.id), "current", "inactive")
+      .filter((copy) => copy.role === "inactive" || copy.presence !== "planned" || isNodeRemoved(state, copy.nodeId))
+      .map(({ nodeId }) => nodeId),
+  );
   return planDeletionOn(
     state,
     volume,
@@ -60,8 +61,8 @@ function isNodeRemoved(state: State, id: NodeId): boolean {
 /** For replaced data, returns the volume that it belonged to, unless that volume's data is already unavailable. */
 function availableOriginalOf(state: State, { originalName }: Volume): Volume | undefined {
   const original = [...state.volume.values()].find(({ name }) => name === originalName);
-  const { nodeIds = [], isMissing } = state.volumePin.get(original?.id ?? "") ?? {};
-  return isMissing !== true && nodeIds.some((id) => !isNodeAway(state, id)) ? original : undefined;
+  const pin = original && pinOf(state, original.id);
+  return !isDataMissing(pin) && nodesWith(pin, "current").some((id) => !isNodeAway(state, id)) ? original : undefined;
 }
 
 /**
@@ -78,7 +79,11 @@ export function planDeletionOn(
   const { targets: existingTargets = [], requestedAtMs = nowMs } = state.volumeDeletion.get(volume.name) ?? {};
   const ids = new Set([...otherNodeIds, ...nodesWithData, ...existingTargets.map(({ nodeId }) => nodeId)]);
   const original = availableOriginalOf(state, volume);
-  const { generation, dataId } = currentVersionOf(state, original ?? volume);
+  const pin = pinOf(state, (original ?? volume).id);
+  const [generation, dataId] = [
+    pin.lineage?.generation,
+    copiesWith(pin, "current").find((copy) => copy.dataId)?.dataId,
+  ];
   const targets: PendingDataDeletion[] = [];
   const outdatedNodeNames: string[] = [];
   for (const nodeId of [...ids].sort()) {
@@ -121,12 +126,6 @@ function conditionsOf(target: PendingDataDeletion | undefined, requestedAtMs: nu
   const { wasHostAway, wasMountedByUser, dataAsOfMs = requestedAtMs } = target ?? {};
   if ((wasHostAway ?? wasMountedByUser) === undefined) return {};
   return { dataAsOfMs, ...(wasHostAway && { wasHostAway }), ...(wasMountedByUser && { wasMountedByUser }) };
-}
-
-function currentVersionOf(state: State, { id }: Volume): Record<"generation" | "dataId", string | undefined> {
-  const { lineage, reportedData } = state.volumePin.get(id) ?? {};
-  const generation = lineage?.generation;
-  return { generation, dataId: reportedData?.generation === generation ? reportedData?.dataId : undefined };
 }
 
 /** Saves a pending deletion, or removes it when nothing is left to delete. */
@@ -257,7 +256,7 @@ export function pinOfCurrentData(state: State, name: string, nodeId: NodeId): Vo
     return undefined;
   const volume = [...state.volume.values()].find((candidate) => candidate.name === (deletion.originalName ?? name));
   const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
-  return deletion.originalName === undefined && pin?.nodeIds.includes(nodeId) === true ? undefined : pin;
+  return deletion.originalName === undefined && copyOn(pin, nodeId, "current") !== undefined ? undefined : pin;
 }
 
 /** Returns the pin of the current data if that data is gone, replaced or only on unavailable nodes. */
@@ -272,8 +271,8 @@ function pinIfDeletingLastCopy(
   // The volume has switched to other data since the user requested the deletion, for example by `volume forget`.
   if (deletion.generation !== undefined && pin.lineage !== undefined && pin.lineage.generation !== deletion.generation)
     return pin;
-  if (pin.nodeIds.length === 0) return undefined;
-  return pin.isMissing === true || dataNodesOf(pin).every(isNodeUnavailable) ? pin : undefined;
+  if (dataNodesOf(pin).length === 0) return undefined;
+  return isDataMissing(pin) || dataNodesOf(pin).every(isNodeUnavailable) ? pin : undefined;
 }
 
 /**
@@ -346,31 +345,23 @@ export function recordMountedByUser(
   };
 }
 
-/** Cancels a deletion on one node. Old data is listed again, and a removed volume's data stays as with `--keep-data`. */
-export function keepData(volume: string, nodeId: NodeId, reason: string): (state: State) => CommandOutcome<void> {
+/**
+ * Cancels a deletion on one node. Old data is listed again, and a removed volume's data stays as with `--keep-data`. Data
+ * that may now differ from what the user gave up gets the `cause`, so that `davit status` names it.
+ */
+export function keepData(
+  volume: string,
+  nodeId: NodeId,
+  reason: string,
+  cause?: "given_up",
+): (state: State) => CommandOutcome<void> {
   return (state) => {
     const [deletion, pin] = [state.volumeDeletion.get(volume), pinOfCurrentData(state, volume, nodeId)];
     if (deletion?.targets.some((target) => target.nodeId === nodeId) !== true) return unchanged(undefined);
     const changeSet = new ChangeSet();
     if (pin === undefined) keepRemovedData(state, changeSet, { deletion, nodeId }, reason);
-    else keepOldData(state, changeSet, { deletion, pin, nodeId }, reason);
+    else keepOldData(state, changeSet, { deletion, pin, nodeId }, reason, cause);
     return changeSet.finish(undefined);
-  };
-}
-
-/** Like `keepData`, for data that may now differ from what the user gave up. `davit status` names such an old copy. */
-export function keepChangedData(
-  volume: string,
-  nodeId: NodeId,
-  reason: string,
-): (state: State) => CommandOutcome<void> {
-  const withWarning = (change: Change): Change =>
-    change.op === "put" && change.kind === "volumePin"
-      ? { ...change, record: { ...change.record, givenUpOn: [...(change.record.givenUpOn ?? []), { nodeId }] } }
-      : change;
-  return (state) => {
-    const outcome = keepData(volume, nodeId, reason)(state);
-    return { ...outcome, changes: outcome.changes.map(withWarning) };
   };
 }
 
@@ -405,13 +396,13 @@ function keepOldData(
   changeSet: ChangeSet,
   { deletion, pin, nodeId }: { readonly deletion: VolumeDeletion; readonly pin: VolumePin; readonly nodeId: NodeId },
   reason: string,
+  cause?: "given_up",
 ): void {
   const { id: volume } = deletion;
   for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
-  const staleNodeIds = [...new Set([...(pin.staleNodeIds ?? []), nodeId])];
   // Replaced data gets its record again when its node next lists its volumes.
   if (deletion.originalName === undefined)
-    changeSet.addChange({ op: "put", kind: "volumePin", record: { ...pin, staleNodeIds } });
+    changeSet.addChange(putPin(observe(pin, { kind: "inactive", nodeIds: [nodeId], cause })));
   changeSet.addEvent({
     type: "volume.data_kept",
     subject: { kind: "volume", id: pin.id, name: volume },

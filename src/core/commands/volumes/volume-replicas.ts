@@ -7,7 +7,7 @@ import { specOf } from "../../facts/current-version.ts";
 import { isLost } from "../../facts/nodes.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
-import { isGlobalService } from "../../facts/tied-nodes.ts";
+import { copyOn, createdNodesOf, isDataMissing, isGlobalService, nodesWith, pinOf } from "../../facts/copies.ts";
 import {
   hasOtherDataOn,
   isAbandonedFirstCopy,
@@ -29,9 +29,10 @@ import { bestNodeFor } from "../../place/volume-move.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { mountsVolume } from "../../facts/volume-users.ts";
-import { putPin } from "./node-data.ts";
 import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
 import { volumeGroupOf } from "../../volumes/volume-groups.ts";
+import { observe } from "../../volumes/observe.ts";
+import { putPin, withFields } from "../../volumes/copy-list.ts";
 
 /**
  * Returns the changes that make the replica records match the volumes' replica settings (`copy`). Template volumes are
@@ -53,9 +54,10 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       changes.push(...setNoReplicaReason(state, [pin.id], undefined));
   const plannedIds = new Set<string>();
   for (const volume of replicatedVolumes.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    const { nodeIds = [], tiedNodeIds, createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+    const pin = pinOf(state, volume.id);
+    const nodeIds = nodesWith(pin, "current");
     const [primaryNodeId] = nodeIds;
-    if (nodeIds.length > 1 && tiedNodeIds !== undefined)
+    if (nodeIds.length > 1 && pin.isShared)
       changes.push(
         ...setNoReplicaReason(state, [volume.id], "a global service has given it separate data on each node"),
       );
@@ -64,7 +66,7 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
       plannedIds.has(volume.id) ||
       nodeIds.length !== 1 ||
       primaryNodeId === undefined ||
-      !createdOnNodeIds.includes(primaryNodeId)
+      !createdNodesOf(pin).includes(primaryNodeId)
     )
       continue;
     const volumes = replicaGroupOf(state, volume, primaryNodeId);
@@ -81,7 +83,7 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
 function hasLostSourceOfFirstCopy({ volumePin }: State, replica: VolumeReplica): boolean {
   const { volumeIds, snapshotAtMs, stagedAtMs, isSourceAbandoned } = replica;
   if ((snapshotAtMs ?? stagedAtMs ?? isSourceAbandoned) !== undefined) return false;
-  return volumeIds.some((id) => volumePin.get(id)?.isMissing === true);
+  return volumeIds.some((id) => isDataMissing(volumePin.get(id)));
 }
 
 /**
@@ -94,7 +96,7 @@ function replicaGroupOf(state: State, volume: Volume, primaryNodeId: NodeId): re
   if (!isUnused(volume)) return volumeGroupOf(state, volume, primaryNodeId);
   return (volumeReplicaOf(state, volume.id)?.volumeIds ?? [volume.id])
     .flatMap((id) => state.volume.get(id) ?? [])
-    .filter((member) => isUnused(member) && state.volumePin.get(member.id)?.nodeIds.includes(primaryNodeId));
+    .filter((member) => isUnused(member) && nodesWith(pinOf(state, member.id), "current").includes(primaryNodeId));
 }
 
 /**
@@ -103,9 +105,7 @@ function replicaGroupOf(state: State, volume: Volume, primaryNodeId: NodeId): re
  */
 function canSyncFrom(state: State, volume: Volume | undefined): boolean {
   return (
-    volume !== undefined &&
-    volumeBlockReason(state, volume) === undefined &&
-    state.volumePin.get(volume.id)?.isMissing !== true
+    volume !== undefined && volumeBlockReason(state, volume) === undefined && !isDataMissing(pinOf(state, volume.id))
   );
 }
 
@@ -119,8 +119,7 @@ function setNoReplicaReason(
     const existing = state.volumePin.get(id);
     const nextReason = state.volume.get(id)?.copy === undefined ? undefined : reason;
     if (existing === undefined || existing.noReplicaReason === nextReason) return [];
-    const { noReplicaReason: _previous, ...pin } = existing;
-    return [putPin({ ...pin, ...(nextReason === undefined ? {} : { noReplicaReason: nextReason }) })];
+    return putPin(withFields(existing, { noReplicaReason: nextReason }));
   });
 }
 
@@ -279,10 +278,7 @@ export function recordReplicaStaged(
   }));
 }
 
-/**
- * Records that the staged data has replaced the previous replica. The replica's node is added to `staleNodeIds` in
- * each volume's pin (the record of where the data is). That list holds the nodes with data other than the primary data.
- */
+/** Records that the staged data has replaced the previous replica, which is then an inactive copy of each volume. */
 export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): ReplicaCommand {
   return updateReplica(
     replica,
@@ -301,9 +297,8 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Repl
     ) => {
       for (const id of existing.volumeIds) {
         const pin = state.volumePin.get(id);
-        const { staleNodeIds = [] } = pin ?? {};
-        if (pin !== undefined && !staleNodeIds.includes(existing.nodeId))
-          changeSet.addChange(putPin({ ...pin, staleNodeIds: [...staleNodeIds, existing.nodeId] }));
+        if (pin !== undefined && copyOn(pin, existing.nodeId, "inactive") === undefined)
+          changeSet.addChange(putPin(observe(pin, { kind: "inactive", nodeIds: [existing.nodeId] })));
       }
       if (existing.snapshotAtMs === undefined || lastError !== undefined)
         addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");

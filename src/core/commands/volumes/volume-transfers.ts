@@ -3,7 +3,7 @@
 // transfer-stages.ts has the steps that follow. A volume's pin is the record of which nodes hold its data. Pure.
 
 import { nodeName } from "../../facts/nodes.ts";
-import { dataNodesOf } from "../../facts/tied-nodes.ts";
+import { dataNodesOf, holdersOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
 import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
 import { OLD_COPY_REASON, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import {
@@ -105,7 +105,7 @@ function cancelMove(
   from: Node,
 ): CommandOutcome<void> {
   const reason = `stays on ${from.name}, as you asked`;
-  const isMissing = volumeIds.some((volumeId) => state.volumePin.get(volumeId)?.isMissing === true);
+  const isMissing = volumeIds.some((volumeId) => isDataMissing(pinOf(state, volumeId)));
   if (presence.get(from.id) === "ready" && !isMissing) return cancelTransfer(id, reason)(state);
   const note = `What has arrived on ${nodeName(state, to)} stays as old data until you run davit volume prune, because the data on ${from.name} is not available`;
   return endMoveAndKeepData({ id, volumeIds, to }, `${reason}. ${note}`)(state);
@@ -126,9 +126,9 @@ function chooseTargetNode(
 ): Node {
   const volumeIds = volumes.map(({ id }) => id);
   // Never choose a node with stale data automatically: that data may contain writes that exist nowhere else.
-  const staleNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
+  const oldNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
   const exclusionOf = (id: NodeId): string | undefined =>
-    staleNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id);
+    oldNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id);
   // The node with the volumes' backups is the last choice, because one disk failure would then destroy both.
   const hasBackups = (id: NodeId): boolean =>
     volumes.some(({ id: volumeId, backup }) =>
@@ -145,7 +145,7 @@ function chooseTargetNode(
     `${prefix}: no other node is suitable: ${"reason" in placement ? placement.reason : ""}`,
     {
       hint:
-        staleNodeIds.length === 0
+        oldNodeIds.length === 0
           ? "davit service explain SERVICE shows what its tasks need"
           : `to move the data to a node that has old data, name that node: davit volume move ${volumes[0]?.name} NODE. davit keeps that data until you run davit volume prune`,
     },
@@ -155,7 +155,7 @@ function chooseTargetNode(
 /** Throws if several nodes have separate data, because a move would replace a global service's data on the target. */
 function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string): void {
   const { name } = volume;
-  const nodeCount = state.volumePin.get(volume.id)?.nodeIds.length ?? 0;
+  const nodeCount = nodesWith(pinOf(state, volume.id), "current").length;
   if (nodeCount < 2) return;
   const command = `run davit volume use ${name} --node ${from.name}, which turns the data on the other nodes into old data`;
   throw new DavitError("conflict", `${prefix}: ${name} has separate data on each of ${nodeCount} nodes`, {
@@ -167,7 +167,7 @@ function checkMovable(state: State, volume: Volume, prefix: string): void {
   checkNotBlocked(state, volume, prefix);
   const transfer = transferOf(state, volume.id);
   if (transfer !== undefined) throw transferInProgressError(`${prefix} together with ${volume.name}`, state, transfer);
-  if (state.volumePin.get(volume.id)?.isMissing === true)
+  if (isDataMissing(pinOf(state, volume.id)))
     throw new DavitError("conflict", `${prefix}: ${volume.name} is gone from its node`, {
       hint: "davit status shows how to get the data back",
     });
@@ -272,7 +272,8 @@ export function resolveImportTarget(
         hint: "try again in a moment",
       },
     );
-  const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const pin = pinOf(state, volume.id);
+  const nodeIds = nodesWith(pin, "current");
   const isGlobal = [...state.service.values()].some(
     (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
   );
@@ -280,7 +281,7 @@ export function resolveImportTarget(
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
       hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
     });
-  return { volume, node, replacesData: [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id) };
+  return { volume, node, replacesData: holdersOf(pin).includes(node.id) };
 }
 
 /** Records that the upload is complete. The volume's services then stop until the data is in place. */

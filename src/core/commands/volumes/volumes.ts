@@ -1,7 +1,16 @@
 // Defines the commands that remove a volume, delete its stale data, or abandon its data so that its services can start
 // elsewhere. davit never deletes data on nodes unless a user requests it. Pure.
 
-import { dataNodesOf, tiedNodesOf } from "../../facts/tied-nodes.ts";
+import {
+  copyOn,
+  createdNodesOf,
+  dataNodesOf,
+  holdersOf,
+  isDataMissing,
+  nodesWith,
+  pinOf,
+  tiedNodesOf,
+} from "../../facts/copies.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
@@ -26,10 +35,13 @@ import { ChangeSet } from "../change-set.ts";
 import { clearBackupRefusal, releaseBackupRepositories } from "./backup-ownership.ts";
 import { endRestore } from "./end-restores.ts";
 import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
-import { putPin, repin, retie, withDataGivenUp } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { cancelDeletionOn, describeDeletion, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
+import { discard } from "../../volumes/discard.ts";
+import { makeCurrent } from "../../volumes/make-current.ts";
+import { observe } from "../../volumes/observe.ts";
+import { putPin } from "../../volumes/copy-list.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
@@ -125,27 +137,18 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     if (stored === undefined) return unchanged(volume);
     const { wasResetToEmpty, ...withoutFlag } = stored;
     const pin = onlyNodeId === undefined ? withoutFlag : stored;
-    const staleNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
-    if (staleNodeIds.length === 0)
+    const oldNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
+    if (oldNodeIds.length === 0)
       return { ...unchanged(volume), changes: wasResetToEmpty === true ? [putPin(pin)] : [] };
     checkStaleDataIsSafeToDelete(state, volume);
-    checkNoRunningTask(state, volume, staleNodeIds);
-    const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(
-      state,
-      volume,
-      new Set(staleNodeIds),
-      nowMs,
-    );
+    checkNoRunningTask(state, volume, oldNodeIds);
+    const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(state, volume, new Set(oldNodeIds), nowMs);
     throwIfAgentsTooOld(`cannot delete old data of ${volume.name}`, outdatedNodeNames);
     const changeSet = new ChangeSet();
-    // Update the pin (the record of where the volume's data is). Keep it even if it then lists no node: its
-    // `hasReplacedData` flag records that earlier data was abandoned, so that ended tasks do not count as proof that
-    // data exists.
-    const { id, nodeIds } = pin;
-    const remainingStaleNodeIds = (pin.staleNodeIds ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
-    if (nodeIds.length + remainingStaleNodeIds.length > 0)
-      changeSet.addChange(putPin({ ...pin, staleNodeIds: remainingStaleNodeIds }));
-    else changeSet.addChange({ op: "put", kind: "volumePin", record: { id, nodeIds, hasReplacedData: true } });
+    // A pin without copies stays for its `hasReplacedData`, so that ended tasks do not count as proof that data exists.
+    const next = discard(pin, "inactive", oldNodeIds);
+    const record = holdersOf(next).length > 0 ? next : ({ id: pin.id, copies: [], hasReplacedData: true } as const);
+    changeSet.addChange({ op: "put", kind: "volumePin", record });
     for (const change of changes) changeSet.addChange(change);
     changeSet.addEvent({
       type: "volume.old_copies_removed",
@@ -163,7 +166,7 @@ function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
   // Data is deleted by volume name, so a delayed deletion would destroy the data that the transfer has written.
   const transfer = transferOf(state, volume.id);
   if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
-  if (state.volumePin.get(volume.id)?.isMissing === true)
+  if (isDataMissing(pinOf(state, volume.id)))
     throw new DavitError("conflict", `${prefix}: its current data is gone, so the old data may be all that is left`, {
       hint: "davit status shows how to get the data back",
     });
@@ -234,7 +237,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
         hint: `see why its service waits: davit service explain SERVICE`,
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
-    const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+    const pin = pinOf(state, volume.id);
     // This command may override a block of the volume, except in two cases: some nodes have not reported their volumes
     // since the coordinator was restored, or an unknown host may have the data and the user has named no node.
     const needsNode = node === undefined && unknownHostsThatMayHaveData(state, volume).length > 0;
@@ -251,8 +254,8 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
         ? []
         : cancelDeletionOn(state, volume.name, { nodeId: node.id, isConnected: isConnected(node.id) }, prefix);
     const isAlreadyDone =
-      deepEqual(pin.nodeIds, node === undefined ? [] : [node.id]) &&
-      pin.createdOnNodeIds === undefined &&
+      deepEqual(nodesWith(pin, "current"), node === undefined ? [] : [node.id]) &&
+      createdNodesOf(pin).length === 0 &&
       pin.conflict === undefined &&
       !isOnlyReplicaLeft(state, volume.id) &&
       (node === undefined || pin.hasReplacedData === true);
@@ -260,7 +263,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
     checkNoTaskOnOtherNode(state, volume, { nodeId: node?.id, isConnected }, prefix);
     const changeSet = new ChangeSet();
     const hasStaleDataOnNode = ({ id }: Volume): boolean =>
-      node !== undefined && state.volumePin.get(id)?.staleNodeIds?.includes(node.id) === true;
+      copyOn(pinOf(state, id), node?.id, "inactive") !== undefined;
     for (const volumeToSwitch of new Set([volume, ...relatedVolumes.filter(hasStaleDataOnNode)]))
       switchData(state, changeSet, volumeToSwitch, {
         targetNodeId: node?.id,
@@ -283,25 +286,17 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
 
 /** Whether only a global service uses the volume's data on this node. Abandoning such data affects no other node. */
 function isSeparateDataOn(state: State, volume: Volume, nodeId: NodeId): boolean {
-  const { nodeIds = [], tiedNodeIds = [], missingOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if (isMountedOnlyGlobally(state, volume)) return nodeIds.includes(nodeId);
-  return missingOnNodeIds.includes(nodeId) && !tiedNodeIds.includes(nodeId) && tiedNodeIds.length > 0;
+  const pin = pinOf(state, volume.id);
+  const copy = copyOn(pin, nodeId, "current");
+  if (isMountedOnlyGlobally(state, volume)) return copy !== undefined;
+  return copy?.presence === "missing" && pin.isShared === true && copy.isTied !== true && tiedNodesOf(pin).length > 0;
 }
 
 /** Lets a global service start on this node with whatever the node has under the volume's name. */
 function abandonSeparateData(state: State, volume: Volume, node: Node): CommandOutcome<Volume> {
-  const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   const { id, name } = volume;
-  const withoutNode = (ids: readonly NodeId[] = []): readonly NodeId[] => ids.filter((other) => other !== node.id);
   const changeSet = new ChangeSet();
-  changeSet.addChange(
-    putPin({
-      ...pin,
-      createdOnNodeIds: withoutNode(pin.createdOnNodeIds),
-      missingOnNodeIds: withoutNode(pin.missingOnNodeIds),
-      hasReplacedData: true,
-    }),
-  );
+  changeSet.addChange(putPin(makeCurrent(pinOf(state, id), [node.id], { kind: "reset" })));
   const isRestoredHere = (state.volumeBackup.get(id)?.run?.nodeId ?? node.id) === node.id;
   const backupState = isRestoredHere ? endRestore(state, changeSet, volume) : state;
   if ((state.volumeBackup.get(id)?.lastBackup?.origin?.nodeId ?? node.id) === node.id)
@@ -373,29 +368,22 @@ export function switchData(
   volume: Volume,
   { targetNodeId, generation, nowMs, isKnownToHaveData, isInformedChoice = false, isPartOfRestore }: DataSwitch,
 ): void {
-  const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-  const noted = isInformedChoice ? pin : withDataGivenUp(pin, undefined);
+  const pin = pinOf(state, volume.id);
+  const current = nodesWith(pin, "current");
+  const target = targetNodeId === undefined ? [] : [targetNodeId];
+  const choice = { generation, isPresent: isKnownToHaveData };
+  const removedNodeIds = current.filter((id) => !state.node.has(id));
   // An external volume has data on its nodes even if no task has used it yet.
-  const next = repin(volume.external ? { ...noted, createdOnNodeIds: pin.nodeIds } : noted, targetNodeId, generation);
-  const hasData =
-    isKnownToHaveData || (targetNodeId !== undefined && pin.staleNodeIds?.includes(targetNodeId) === true);
-  const startsEmptyFlag = hasData ? {} : ({ wasResetToEmpty: true } as const);
-  const alone =
-    isKnownToHaveData && targetNodeId !== undefined
-      ? { ...next, createdOnNodeIds: [targetNodeId] }
-      : { ...next, ...startsEmptyFlag };
-  changeSet.addChange(
-    putPin(
-      isSharedWithGlobalService(state, volume)
-        ? retie(state, pin, { to: targetNodeId, generation, exists: isKnownToHaveData })
-        : alone,
-    ),
-  );
+  const used = observe(pin, { kind: "used", nodeIds: volume.external ? current : [] });
+  const next = isSharedWithGlobalService(state, volume)
+    ? makeCurrent(pin, target, { kind: "tied", ...choice, removedNodeIds })
+    : makeCurrent(used, target, { kind: "chosen", ...choice, isInformed: isInformedChoice });
+  changeSet.addChange(putPin(next));
   const replica = volumeReplicaOf(state, volume.id);
   const keepsCurrentData =
     targetNodeId !== undefined &&
     dataNodesOf(pin).includes(targetNodeId) &&
-    pin.isMissing !== true &&
+    !isDataMissing(pin) &&
     pin.conflict === undefined;
   if (replica !== undefined && !keepsCurrentData)
     changeSet.addChange(
@@ -421,9 +409,9 @@ function findTaskOnOtherNode(
   targetNodeId: NodeId | undefined,
   isConnected: (id: NodeId) => boolean,
 ): Task | undefined {
-  const { isMissing, createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const pin = pinOf(state, volume.id);
   // A node goes on rejecting a task for as long as it lacks the volume.
-  const hasNoData = isMissing === true || (volume.external && createdOnNodeIds.length === 0);
+  const hasNoData = isDataMissing(pin) || (volume.external && createdNodesOf(pin).length === 0);
   return tasksThatFollowData(state, volume).find(
     (task) =>
       task.nodeId !== undefined &&

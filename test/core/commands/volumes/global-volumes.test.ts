@@ -23,6 +23,7 @@ import { reconcileInventories } from "../../../../src/core/volume-history/reconc
 import { VolumeNode } from "../../../fakes/volume-node.ts";
 import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
+import { listsOf, pinFrom } from "../../../fakes/pins.ts";
 
 const WARNING = "shop_db stays on the node with its own data";
 const database = (replicas = 1, volume = "logs") => serviceOf("shop", "db", { replicas, volume });
@@ -62,13 +63,16 @@ class SharedVolume {
 
   get pin() {
     const { volume, volumePin } = this.shop.world.state;
-    return volumePin.get([...volume.values()].find(({ name }) => name === "logs")?.id ?? "") ?? expect.fail("no pin");
+    return (
+      listsOf(volumePin.get([...volume.values()].find(({ name }) => name === "logs")?.id ?? "")) ??
+      expect.fail("no pin")
+    );
   }
 
   /** Turns the pin into one that davit 0.2.0 has written. */
   removeTie(): void {
     const { tiedNodeIds: _tiedNodeIds, ...pin } = this.pin;
-    this.shop.world.state.volumePin.set(pin.id, pin);
+    this.shop.world.state.volumePin.set(pin.id, pinFrom(pin));
   }
 
   /** Lets the nodes record the histories of the volumes that tasks use. */
@@ -159,7 +163,7 @@ test("after an upgrade from davit 0.2.0, a database is bound to its current node
 
 test("replicas that davit 0.2.0 has spread over the nodes each stay with their own data", () => {
   const cluster = new SharedVolume([shipper(), database(0)]);
-  cluster.shop.world.state.volumePin.set(cluster.pin.id, { ...cluster.pin, tiedNodeIds: cluster.pin.nodeIds });
+  cluster.shop.world.state.volumePin.set(cluster.pin.id, pinFrom({ ...cluster.pin, tiedNodeIds: cluster.pin.nodeIds }));
   cluster.shop.run(scaleService({ ref: "shop_db", replicas: 2 }));
   cluster.settle();
   const [first = "", second] = cluster.placesOf("shop_db");

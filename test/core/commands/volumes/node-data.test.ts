@@ -8,9 +8,9 @@ import {
   findFormerNode,
   reassignVolumeData,
 } from "../../../../src/core/commands/volumes/node-data.ts";
-import type { VolumePin } from "../../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../../src/core/model/world.ts";
 import { Shop } from "../shop-with-data.ts";
+import { pinFrom } from "../../../fakes/pins.ts";
 
 const ADDRESS = { host: "10.0.0.99", port: 22 };
 
@@ -30,10 +30,8 @@ describe("removal of a node that has volume data", () => {
     expect(deleted.remove(deleted.dataNode, ["data"])).toEqual([]);
     expect(deleted.place).toBe(deleted.other);
     const unused = new Shop();
-    unused.world.state.volumePin.set(unused.pin?.id ?? "", {
-      id: unused.pin?.id,
-      nodeIds: [unused.dataNode],
-    } as VolumePin);
+    const { id } = unused.pin ?? expect.fail("no pin");
+    unused.world.state.volumePin.set(id, pinFrom({ id, nodeIds: [unused.dataNode] }));
     expect(unused.remove(unused.dataNode)).toEqual([]);
     expect(unused.place).toBe(unused.other);
   });

@@ -8,6 +8,7 @@ import { findByNameOrId } from "../../../../src/core/commands/resolve.ts";
 import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
+import { listsOf } from "../../../fakes/pins.ts";
 
 function withVolumes(name: string, ...volumes: readonly string[]): ServiceSpec {
   const service = serviceOf("shop", name, { replicas: 1, volume: "data" });
@@ -30,7 +31,7 @@ function shopWithTwoVolumes(): Shop {
 }
 
 const nodesOfPins = ({ world }: Shop): readonly string[] =>
-  [...world.state.volumePin.values()].map(({ nodeIds }) => nodeIds.join());
+  [...world.state.volumePin.values().map((pin) => listsOf(pin))].map(({ nodeIds }) => nodeIds.join());
 
 test("a new volume is created on the node of a volume that another service mounts together with it", () => {
   const shop = shopWithTwoVolumes();

@@ -8,6 +8,7 @@ import { asId } from "../../../../src/core/model/ids.ts";
 import { applyChanges } from "../../../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
+import { listsOf, pinFrom } from "../../../fakes/pins.ts";
 
 const [N1, N2, N3] = [asId<"node">("n1"), asId<"node">("n2"), asId<"node">("n3")];
 
@@ -45,20 +46,20 @@ test("two volumes' separate replicas merge into one group when a service mounts 
     { id: logs, volumeIds: [logs], nodeId: N3, snapshotAtMs: 5 },
   ];
   for (const replica of separate) state.volumeReplica.set(replica.id, replica);
-  const pin = state.volumePin.get(logs) ?? expect.fail("no pin");
-  state.volumePin.set(logs, { ...pin, isMissing: true });
+  const pin = listsOf(state.volumePin.get(logs)) ?? expect.fail("no pin");
+  state.volumePin.set(logs, pinFrom({ ...pin, isMissing: true }));
   expect(plan()).toEqual(separate);
-  state.volumePin.set(logs, pin);
+  state.volumePin.set(logs, pinFrom(pin));
   expect(plan()).toEqual([{ id: data, volumeIds: [data, logs], nodeId: N2 }]);
 });
 
 test("a volume replica can be promoted even if the service's other volume is on another node", () => {
   const { shop, state, data, logs } = twoVolumes();
   state.volumeReplica.set(logs, { id: logs, volumeIds: [logs], nodeId: N3, snapshotAtMs: 5 });
-  state.volumePin.set(data, { id: data, nodeIds: [N2], createdOnNodeIds: [N2] });
+  state.volumePin.set(data, pinFrom({ id: data, nodeIds: [N2], createdOnNodeIds: [N2] }));
   shop.world.lose(N1);
   shop.run(promoteVolumeReplica("logs", (current) => ({ ...shop.world.world(), state: current })));
-  expect([data, logs].map((id) => state.volumePin.get(id)?.nodeIds)).toEqual([[N2], [N3]]);
+  expect([data, logs].map((id) => listsOf(state.volumePin.get(id))?.nodeIds)).toEqual([[N2], [N3]]);
 });
 test.each([
   [{}, N3],

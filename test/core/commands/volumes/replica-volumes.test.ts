@@ -11,11 +11,12 @@ import type { Command } from "../../../../src/core/commands/command.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../../../src/core/model/service-spec.ts";
 import { applyChanges } from "../../../../src/core/model/world.ts";
 import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
-import { recordCreatedVolumes } from "../../../../src/core/assignments/created-volumes.ts";
+import { recordUsedCopies } from "../../../../src/core/volumes/used-copies.ts";
 import { commandContext } from "../../../fakes/command-context.ts";
 import { serviceOf, stackOf, withPerReplicaVolumes } from "../../../fakes/stacks.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { anyEvent, RandomScenario } from "../../plan/random-scenario.ts";
+import { listsOf } from "../../../fakes/pins.ts";
 
 class Shop {
   readonly world = new WorldModel();
@@ -33,7 +34,7 @@ class Shop {
 
   settle(): void {
     this.world.run(20_000);
-    applyChanges(this.world.state, recordCreatedVolumes(this.world.state));
+    applyChanges(this.world.state, recordUsedCopies(this.world.state));
     this.world.run(1_000);
   }
 
@@ -41,7 +42,9 @@ class Shop {
   get volumeNodes(): Readonly<Record<string, string>> {
     const { volume, volumePin } = this.world.state;
     const own = [...volume.values()].filter(({ replica }) => replica !== undefined);
-    return Object.fromEntries(own.map(({ id, name }) => [name, volumePin.get(id)?.nodeIds.join() ?? ""]).sort());
+    return Object.fromEntries(
+      own.map(({ id, name }) => [name, listsOf(volumePin.get(id))?.nodeIds.join() ?? ""]).sort(),
+    );
   }
 
   /** The string "volume node" for each running task, sorted by slot. */
@@ -170,11 +173,11 @@ test("under random node and task events, a per-replica volume stays on its node 
       const own = withPerReplicaVolumes({ template: template({ volume: "own" }) });
       model.deploy("store", { kind: "replicated", replicas: 3 }, own.template);
       story.step(1_000);
-      const volumeNodes = new Map([...model.state.volumePin].map(([id, { nodeIds }]) => [id, nodeIds]));
+      const volumeNodes = new Map([...model.state.volumePin].map(([id, pin]) => [id, listsOf(pin).nodeIds]));
       expect(volumeNodes.size).toBe(3);
       for (const event of happening) story.apply(event);
       story.heal();
-      for (const [id, nodeIds] of volumeNodes) expect(model.state.volumePin.get(id)?.nodeIds).toEqual(nodeIds);
+      for (const [id, nodeIds] of volumeNodes) expect(listsOf(model.state.volumePin.get(id))?.nodeIds).toEqual(nodeIds);
       for (const { slot, volumes } of model.tasks("store")) expect(volumes).toEqual([`own.${slot}`]);
     }),
     { seed: 23, numRuns: 40 },

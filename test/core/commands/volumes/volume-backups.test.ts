@@ -18,6 +18,7 @@ import {
   recordBackup,
   recordRunFailure,
 } from "../../../../src/core/commands/volumes/backup-results.ts";
+import { pinFrom } from "../../../fakes/pins.ts";
 
 const HOUR_MS = 3_600_000;
 const HOURLY = { cron: "0 * * * *", timezone: "UTC" };
@@ -273,7 +274,10 @@ test("on a node with a davit 0.2.0 agent, a volume backup proceeds, but a volume
 function copyToOtherNode(shop: ShopWithBackups, isCurrent = false): void {
   const { id } = shop.pin ?? expect.fail("there is no pin");
   const [current, stale] = isCurrent ? [shop.other, shop.dataNode] : [shop.dataNode, shop.other];
-  shop.world.state.volumePin.set(id, { id, nodeIds: [current], createdOnNodeIds: [current], staleNodeIds: [stale] });
+  shop.world.state.volumePin.set(
+    id,
+    pinFrom({ id, nodeIds: [current], createdOnNodeIds: [current], staleNodeIds: [stale] }),
+  );
 }
 
 function requestRestore(
@@ -303,7 +307,7 @@ test("a backup of a volume's outdated data is refused, even if the user names th
 test("a volume backup fails when the volume's data is marked as missing, so leftover files are not backed up", () => {
   const shop = new ShopWithBackups();
   const pin = shop.pin ?? expect.fail("there is no pin");
-  shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
+  shop.world.state.volumePin.set(pin.id, pinFrom({ ...pin, isMissing: true }));
   shop.backUp();
   expect(shop.stage).toContain("fail: its data is gone");
 });

@@ -18,6 +18,7 @@ import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { removeStaleData, removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
 import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { Shop } from "../shop-with-data.ts";
+import { pinFrom } from "../../../fakes/pins.ts";
 
 const REMOVE = removeStack({ name: "shop", volumes: true });
 
@@ -254,7 +255,7 @@ describe("an old copy that was pruned while its node was down", () => {
     const { shop, blocker, keep } = shopWithReturnedNode();
     const pin = shop.pin ?? expect.fail("the volume has no node");
     const nodeIds = [shop.other, shop.world.node("n9")];
-    shop.world.state.volumePin.set(pin.id, { ...pin, nodeIds, tiedNodeIds: [shop.other] });
+    shop.world.state.volumePin.set(pin.id, pinFrom({ ...pin, nodeIds, tiedNodeIds: [shop.other] }));
     shop.world.lose(shop.other);
     expect(blocker()).toBe("last copy");
     keep();
@@ -264,7 +265,7 @@ describe("an old copy that was pruned while its node was down", () => {
   test("davit cancels the deletion of a volume's outdated data and lists that data again if the current data was deleted outside davit", () => {
     const { shop, keep } = shopWithReturnedNode();
     const pin = shop.pin ?? expect.fail("the volume has no node");
-    shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
+    shop.world.state.volumePin.set(pin.id, pinFrom({ ...pin, isMissing: true }));
     keep();
     expect([copiesOf(shop), shop.pin?.staleNodeIds]).toEqual([[], [shop.dataNode]]);
   });

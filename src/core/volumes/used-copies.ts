@@ -3,19 +3,18 @@
 
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { mountsVolume } from "../facts/volume-users.ts";
-import { tiesVolumes } from "../facts/tied-nodes.ts";
+import { copiesWith, copyOn, nodesWith, tiesVolumes } from "../facts/copies.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
+import { observe } from "./observe.ts";
 
 /**
- * Records that a volume exists on a node as soon as a task with that volume has started there. The volume's pin is the
- * record of where its data is. If the pin lists the node in `nodeIds`, the node is added to `createdOnNodeIds`. If the
- * volume's earlier data was abandoned or moved (`hasReplacedData`), only tasks whose desired state is "running" count.
- * Also fills in a missing `tiedNodeIds` (see `findTiedNodes`).
+ * A current copy is present as soon as a task has started with it. If earlier data was given up or moved, only tasks that
+ * are meant to run count. Also fills in a missing tie.
  */
-export function recordCreatedVolumes(state: State): readonly Change[] {
+export function recordUsedCopies(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.
   if (state.volumePin.size === 0) return [];
   const startedOn = new Map<string, Set<NodeId>>();
@@ -36,28 +35,26 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
     const pin = state.volumePin.get(volume.id);
     if (pin === undefined) continue;
     const nodes = (pin.hasReplacedData === true ? runningOn : startedOn).get(volume.name) ?? [];
-    const needsTiedNodeIds =
-      pin.tiedNodeIds === undefined &&
+    const current = copiesWith(pin, "current");
+    const needsTie =
+      pin.isShared === undefined &&
       (namesUsedByGlobalTasks.has(volume.name) ||
-        (pin.nodeIds.length > 1 && volumeBlockReason(state, volume) === undefined));
-    const recordedNodeIds = pin.createdOnNodeIds ?? [];
-    const newNodeIds = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recordedNodeIds.includes(id)).sort();
-    if (newNodeIds.length === 0 && !needsTiedNodeIds) continue;
-    const record = {
-      ...pin,
-      ...(newNodeIds.length > 0 && { createdOnNodeIds: [...recordedNodeIds, ...newNodeIds] }),
-      ...(needsTiedNodeIds && { tiedNodeIds: findTiedNodes(state, volume, pin) }),
-    };
+        (current.length > 1 && volumeBlockReason(state, volume) === undefined));
+    const nodeIds = [...nodes].filter((id) => copyOn(pin, id, "current")?.presence === "planned");
+    if (nodeIds.length === 0 && !needsTie) continue;
+    const used = observe(pin, { kind: "used", nodeIds });
+    const record = needsTie ? observe(used, { kind: "tied", nodeIds: findTiedNodes(state, volume, pin) }) : used;
     changes.push({ op: "put", kind: "volumePin", record });
   }
   return changes;
 }
 
 /**
- * Derives `tiedNodeIds` (the nodes whose data the volume's non-global services use) from the tasks. davit 0.2.0 wrote
- * pins without this field, even if a global service had used the volume. If no task runs, the most recent task counts.
+ * Derives the tie from the tasks. davit 0.2.0 wrote none, even if a global service had used the volume. If no task runs,
+ * the most recent task counts.
  */
-function findTiedNodes(state: State, volume: Volume, { nodeIds }: VolumePin): readonly NodeId[] {
+function findTiedNodes(state: State, volume: Volume, pin: VolumePin): readonly NodeId[] {
+  const nodeIds = nodesWith(pin, "current");
   const services = [...state.service.values()].filter(tiesVolumes);
   if (nodeIds.length === 1) return services.some((service) => mountsVolume(state, service, volume)) ? nodeIds : [];
   const tasks = [...state.task.values()]

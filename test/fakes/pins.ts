@@ -1,0 +1,42 @@
+// Lets tests describe a volume's copies by lists of nodes, which is shorter than one entry for each copy. The lists are
+// those of the stored form, so these tests also pass through its translator.
+
+import type { VolumePin } from "../../src/core/model/volume-pin.ts";
+import { parsePin, serializePin, type StoredPin } from "../../workers/store/stored-pins.ts";
+import { withSetFields } from "../../src/core/model/set-fields.ts";
+
+export type PinLists = Omit<StoredPin, "madeOn" | "old" | "isRenewed" | "isForgotten"> &
+  Pick<VolumePin, "hasReplacedData" | "wasResetToEmpty"> & {
+    readonly createdOnNodeIds?: StoredPin["nodeIds"];
+    readonly staleNodeIds?: StoredPin["nodeIds"];
+  };
+
+export function pinFrom({
+  createdOnNodeIds,
+  staleNodeIds,
+  hasReplacedData,
+  wasResetToEmpty,
+  ...lists
+}: PinLists): VolumePin {
+  const renamed = {
+    madeOn: createdOnNodeIds,
+    old: staleNodeIds,
+    isRenewed: hasReplacedData,
+    isForgotten: wasResetToEmpty,
+  };
+  return parsePin(withSetFields<StoredPin>({ ...lists, ...renamed }));
+}
+
+export function listsOf(pin: VolumePin): PinLists;
+export function listsOf(pin: VolumePin | undefined): PinLists | undefined;
+export function listsOf(pin: VolumePin | undefined): PinLists | undefined {
+  if (pin === undefined) return undefined;
+  const { madeOn, old, isRenewed, isForgotten, ...lists } = serializePin(pin);
+  const renamed = {
+    createdOnNodeIds: madeOn,
+    staleNodeIds: old,
+    hasReplacedData: isRenewed,
+    wasResetToEmpty: isForgotten,
+  };
+  return withSetFields<PinLists>({ ...lists, ...renamed });
+}
