@@ -43,7 +43,7 @@ test("the progress stream of an unschedulable service stays open while nodes are
 test("a command waits for a job's run while nodes are not responding, and fails once they are lost", () => {
   const world = running();
   for (const name of ["n1", "n2"]) world.presence.set(asId(name), "silent");
-  world.deploy("check", { kind: "replicated-job", maxConcurrent: 1, completions: 1 }, template());
+  world.deploy("check", { kind: "replicated-job", completions: 1, concurrency: 1 }, template());
   world.run(1_000);
   expect(progressView(world.world(), "check", false)).toMatchObject({ state: "unplaceable", done: false });
   for (const name of ["n1", "n2"]) world.presence.set(asId(name), "lost");
