@@ -96,6 +96,12 @@ export type ErrorKind =
   | "earlier_backups"
   /** `--delete-previous` has deleted nothing, because the data has been used or changed since the command. */
   | "data_changed"
+  /** An import has failed after `--delete-previous` has deleted the data. */
+  | "previous_data_deleted"
+  /** The staging volume with the new data no longer exists. */
+  | "staged_data_missing"
+  /** A snapshot lacks the layout of davit's backups. This shows only after the snapshot has been restored. */
+  | "foreign_layout"
   /** Replaced data must first move to its volume's node, or other volumes would go back to old copies. */
   | "move_needed"
   /** The coordinator that got the request is not the primary, and cannot reach a primary. Nothing was done. */

@@ -1,7 +1,6 @@
 // Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
-import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { BackupSpec, StackSpec, VolumeSpec } from "../../src/core/model/service-spec.ts";
@@ -176,14 +175,15 @@ test("when a failed volume import has deleted the previous data, the now empty v
   const { backend, client } = await shop();
   const [{ id } = expect.fail("no volume")] = backend.model.state.volume.values();
   backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownedRepositories: ["/mnt/nas"] });
-  const ownedAfter = async (message: string): Promise<unknown> => {
-    backend.receiveVolume = () => Promise.reject(new DavitError("conflict", message));
+  const ownedAfter = async (kind?: "previous_data_deleted"): Promise<unknown> => {
+    const message = "the archive does not fit";
+    backend.receiveVolume = () => Promise.reject(new DavitError("conflict", message, { kind }));
     const archive = (async function* () {})();
     await expect(client.importVolume("shop_data", { deletePrevious: true, size: 1 }, archive)).rejects.toThrow(message);
     return backend.model.state.volumeBackup.get(id)?.ownedRepositories;
   };
-  expect(await ownedAfter("the archive does not fit")).toEqual(["/mnt/nas"]);
-  expect(await ownedAfter(`the archive does not fit. ${PREVIOUS_DATA_DELETED_MESSAGE}`)).toEqual([]);
+  expect(await ownedAfter()).toEqual(["/mnt/nas"]);
+  expect(await ownedAfter("previous_data_deleted")).toEqual([]);
 });
 
 test("`volume snapshots` lists backups, and `volume restore` asks for confirmation before it replaces data", async () => {

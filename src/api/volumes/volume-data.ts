@@ -15,10 +15,9 @@ import {
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "../../core/commands/volumes/move-space.ts";
 import { nodeName } from "../../core/facts/nodes.ts";
-import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
 import { checkDeletesOnlyCurrentData, checkNoOtherData } from "../../core/facts/volume-replicas.ts";
 import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
-import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, isNoSpaceError, kindOf, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
@@ -287,7 +286,7 @@ async function unpack(
   const { replacedFiles, isPreviousDataDeleted } = await backend
     .receiveVolume(nodeId, volume, validatedArchive, deletePrevious)
     .catch(async (error: unknown) => {
-      if (reasonOf(error).includes(PREVIOUS_DATA_DELETED_MESSAGE)) await backend.mutate(recordEmptiedVolume(volume));
+      if (kindOf(error) === "previous_data_deleted") await backend.mutate(recordEmptiedVolume(volume));
       if (!(error instanceof DavitError) || error.message.startsWith(errorPrefix)) throw error;
       throw new DavitError(error.code, `${errorPrefix}: ${error.message}`, error);
     });

@@ -5,8 +5,9 @@
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { legacyAgentErrorKind } from "../../core/facts/legacy-texts.ts";
 import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, type ErrorKind, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import {
   AGENT_ROUTES,
@@ -226,12 +227,13 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
   let message = await readText(node, response);
   let prefix = `the agent of ${node.name} answered ${response.statusCode ?? 0}`;
   try {
-    const problem = JSON.parse(message) as { message?: string; detail?: string; hint?: string };
+    const problem = JSON.parse(message) as { message?: string; detail?: string; hint?: string; kind?: ErrorKind };
     message = problem.detail ?? problem.message ?? message;
     prefix = node.name;
     if (response.statusCode === 409)
       return new DavitError("conflict", `${node.name}: ${message.slice(0, 500)}`, {
-        ...(problem.hint !== undefined && { hint: problem.hint }),
+        kind: problem.kind ?? legacyAgentErrorKind(message),
+        hint: problem.hint,
       });
   } catch {
     // The body is not JSON, so use it as plain text.

@@ -8,17 +8,13 @@ import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
 import { checkNotBlocked, hadGenerationOn, hadHistoryOn } from "../../core/facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, kindOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
-import {
-  type ActivateRequest,
-  STAGED_DATA_MISSING_MESSAGE,
-  type StagedContent,
-} from "../../core/protocol/volume-store-calls.ts";
+import { type ActivateRequest, type StagedContent } from "../../core/protocol/volume-store-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 import { copyOn, holdersOf, pinOf } from "../../core/facts/copies.ts";
 
@@ -105,7 +101,7 @@ export async function keepUnfinishedMove(
       });
       names.push(name);
     } catch (error) {
-      if (!reasonOf(error).includes(STAGED_DATA_MISSING_MESSAGE)) throw error;
+      if (kindOf(error) !== "staged_data_missing") throw error;
     }
   }
   return names;

@@ -1,6 +1,5 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
-import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
@@ -145,7 +144,9 @@ async function importArchive(
     await operations.call(node, "discardStaging", request).catch(() => undefined);
     if (!progress.isPreviousDataDeleted) throw cause;
     const code = cause instanceof DavitError ? cause.code : "unavailable";
-    throw new DavitError(code, `${reasonOf(cause)}. ${PREVIOUS_DATA_DELETED_MESSAGE}`, {
+    const message = `${reasonOf(cause)}. The previous data was deleted to make space, so the volume is empty`;
+    throw new DavitError(code, message, {
+      kind: "previous_data_deleted",
       hint: "remove the cause and import again. davit status shows how to get the old data back from a second copy or a backup",
       cause,
     });

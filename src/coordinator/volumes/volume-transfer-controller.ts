@@ -18,13 +18,12 @@ import {
 import { forgetUnfinishedMove } from "../../core/commands/volumes/unfinished-moves.ts";
 import { ownedStagingNames, unfinishedMovesOf } from "../../core/facts/staging-volumes.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
-import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, isNoSpaceError, kindOf, reasonOf } from "../../core/model/errors.ts";
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
-import { STAGED_DATA_MISSING_MESSAGE } from "../../core/protocol/volume-store-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
@@ -131,7 +130,7 @@ export class VolumeTransferController extends Controller {
     } catch (error) {
       const reason = reasonOf(abort.signal.reason ?? error);
       log.warn("a volume transfer failed", { transfer: id, reason });
-      const isDataLost = transfer.from === undefined && reason.includes(STAGED_DATA_MISSING_MESSAGE);
+      const isDataLost = transfer.from === undefined && kindOf(abort.signal.reason ?? error) === "staged_data_missing";
       const endReason = isDataLost || isNoSpaceError(error) ? reason : giveUpReason(transfer, reason);
       if (endReason === undefined) await queue.commit(recordTransferFailure(id, reason));
       else await this.#end(transfer, endReason);

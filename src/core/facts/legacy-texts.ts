@@ -2,7 +2,7 @@
 // patterns match what those releases wrote, so the patterns never change. No new code may depend on the wording of
 // davit's own messages. Pure.
 
-import type { TaskFailureCause } from "../../contract/constants.ts";
+import type { ErrorKind, TaskFailureCause } from "../../contract/constants.ts";
 import type { ServiceVersion, SupersedeCause } from "../model/records.ts";
 import type { BackupFailureCause } from "../model/volume-backup.ts";
 import { startFailureCause } from "./docker-errors.ts";
@@ -18,6 +18,12 @@ const TASK_CAUSES: readonly (readonly [RegExp, TaskFailureCause])[] = [
 export function legacyTaskFailureCause(reason: string, isRejected: boolean): TaskFailureCause {
   const cause = TASK_CAUSES.find(([pattern]) => pattern.test(reason))?.[1];
   return cause ?? (isRejected || /^(start|create) container/.test(reason) ? startFailureCause(reason) : "exit");
+}
+
+/** Returns the kind of an agent's error. Agents up to 0.3.0 send these errors without one. */
+export function legacyAgentErrorKind(message: string): ErrorKind | undefined {
+  if (message.includes("the new data is not there any more")) return "staged_data_missing";
+  return message.includes("davit did not make backup") ? "foreign_layout" : undefined;
 }
 
 export function legacySupersedeCause(message: string): SupersedeCause {

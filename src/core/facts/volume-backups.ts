@@ -33,9 +33,6 @@ const DAMAGE_PATTERN =
 export const DAMAGE_ADVICE =
   "new backups in this repository can be damaged too, because restic does not store the same data twice. Back up to another repository (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
 
-/** The text appended to the error message if an import fails after `--delete-previous` has deleted the old data. */
-export const PREVIOUS_DATA_DELETED_MESSAGE = "The previous data was deleted to make space, so the volume is empty";
-
 /**
  * The text appended to the error message if a restore with `--delete-previous` fails. Any of the restore's attempts may
  * have deleted the old data.

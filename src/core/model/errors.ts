@@ -71,7 +71,11 @@ export class DiskFullError extends DavitError {
 
 /** Whether the error means that a node's disk has no space for a volume's data. */
 export function isNoSpaceError(error: unknown): boolean {
-  return error instanceof DavitError && (error.kind === "no_space" || error.kind === "no_space_for_both");
+  return kindOf(error) === "no_space" || kindOf(error) === "no_space_for_both";
+}
+
+export function kindOf(thrown: unknown): ErrorKind | undefined {
+  return thrown instanceof DavitError ? thrown.kind : undefined;
 }
 
 /** Copies `hint` to the field `wayOut`, its old name, which the released JSON formats must keep. */

@@ -147,9 +147,3 @@ export const BEFORE_SKIPPED_TAG = "davit-before-skipped";
  * retention policy counts snapshots with different tags apart.
  */
 export const VOLUME_ID_PATTERN_PREFIX = "/made-by-davit-volume/";
-
-/**
- * The start of the error message for a snapshot that does not have the layout of davit's backups. This error is
- * detected only after the snapshot has been restored.
- */
-export const FOREIGN_SNAPSHOT_MESSAGE = "davit did not make backup";

@@ -92,6 +92,3 @@ export type ActivateRequest = {
 
 /** `keptAs` names the volume that holds the replaced data. It is absent if nothing had to be kept. */
 export type ActivateResponse = { readonly keptAs?: string };
-
-/** The error message of an activation whose staging volume no longer exists. */
-export const STAGED_DATA_MISSING_MESSAGE = "the new data is not there any more";

@@ -135,7 +135,7 @@ test("a node refuses to overwrite a volume that has newer data, is in use, or wa
   foreign.put("data", ["theirs"]);
   foreign.put("staging", ["ours"]);
   await expect(foreign.store.activate({ ...IMPORT, existingData: "unknown" })).rejects.toThrow("not from this cluster");
-  await expect(newNode().store.activate(IMPORT)).rejects.toThrow("not there any more");
+  await expect(newNode().store.activate(IMPORT)).rejects.toMatchObject({ kind: "staged_data_missing" });
 });
 
 test("a task starts on a volume replica or on outdated volume data only after the coordinator has newly selected that data", async () => {

@@ -12,6 +12,7 @@ import { createAgentCalls } from "../../../src/coordinator/agent-client/agent-ca
 import { createAgentShell } from "../../../src/coordinator/agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "../../../src/coordinator/agent-client/client.ts";
 import { createHostStream, discardOutput } from "../../../src/coordinator/agent-client/host-stream.ts";
+import { createVolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
 import { matchAgentRoute } from "../../../src/core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../../src/core/protocol/exec-frames.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
@@ -27,13 +28,14 @@ let received: string[];
 let sockets: Duplex[];
 /** The status of the agent's responses. It does not respond if this is undefined. */
 let status: number | undefined;
+let problem: object;
 
 function record({ method, url, headers }: IncomingMessage, rest: string): void {
   received.push(`${method} ${url} ${headers.authorization} ${rest}`.trim());
 }
 
 beforeEach(async () => {
-  [received, sockets, status] = [[], [], 200];
+  [received, sockets, status, problem] = [[], [], 200, { detail: "no way" }];
   folder = await mkdtemp(join(tmpdir(), "davit-agent-"));
   const path = join(folder, "agent.sock");
   agent = createServer((request, response) => {
@@ -42,7 +44,7 @@ beforeEach(async () => {
     request.on("data", (bytes: Buffer) => (body += bytes.toString()));
     request.on("end", () => {
       record(request, body);
-      if (status !== undefined) response.writeHead(status).end(status === 200 ? "{}" : '{"detail":"no way"}');
+      if (status !== undefined) response.writeHead(status).end(status === 200 ? "{}" : JSON.stringify(problem));
     });
   });
   agent.on("upgrade", (request: IncomingMessage, socket: Duplex) => {
@@ -165,4 +167,24 @@ test("a request times out while its node is still connecting, and is not sent af
   dial.resolve(socket);
   await new Promise((resolve) => socket.once("close", resolve));
   expect(written).toEqual([]);
+});
+
+test.each([
+  [{ detail: "any wording", kind: "staged_data_missing" }, "staged_data_missing"],
+  [{ detail: "the new data is not there any more" }, "staged_data_missing"],
+  [{ detail: "no way" }, undefined],
+])("an agent's refusal keeps its kind, or gets it from the wording of 0.3.0: %j", async (response, kind) => {
+  [status, problem] = [409, response];
+  await expect(createAgentCalls(client).state(node)).rejects.toMatchObject({ code: "conflict", kind });
+});
+
+test("a restore that an agent of 0.3.0 refuses for the snapshot's layout fails with the kind of that error", async () => {
+  const error = { code: "conflict", message: "davit did not make backup 1a: its files are not in a folder _data" };
+  const frame = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ error })));
+  const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
+  socket.push(frame);
+  const operations = createVolumeOperations({ openFrameStream: async () => socket });
+  await expect(operations.call(node, "discardStaging", { staging: "s" })).rejects.toMatchObject({
+    kind: "foreign_layout",
+  });
 });

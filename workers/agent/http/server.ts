@@ -149,13 +149,14 @@ function toProblemDetails(error: unknown): {
   readonly title: string;
   readonly status: number;
   readonly code: string;
+  readonly kind: string | undefined;
   readonly detail: string;
   readonly hint: string | undefined;
 } {
   const code = error instanceof DavitError ? error.code : error instanceof EngineError ? "engine_failed" : "internal";
   const status = HTTP_STATUS_BY_CODE[code] ?? 500;
-  const hint = error instanceof DavitError ? error.hint : undefined;
-  return { type: "about:blank", title: code.replaceAll("_", " "), status, code, detail: reasonOf(error), hint };
+  const { kind, hint } = error instanceof DavitError ? error : {};
+  return { type: "about:blank", title: code.replaceAll("_", " "), status, code, kind, detail: reasonOf(error), hint };
 }
 
 function sendJson(response: ServerResponse, status: number, value: object): void {

@@ -27,7 +27,6 @@ import type {
   VolumeBackup,
 } from "../../model/volume-backup.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
-import { FOREIGN_SNAPSHOT_MESSAGE } from "../../protocol/backup-calls.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { releaseBackupRepositories } from "./backup-ownership.ts";
@@ -295,7 +294,7 @@ export function recordRunFailure(
     const mayHaveDeletedData =
       run.mayDeletePrevious === true &&
       errorKind !== "data_changed" &&
-      (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
+      (failures > 1 || errorKind === "foreign_layout");
     const text = {
       message: mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message,
       ...(run.kind === "restore" && { restore: restoreRequestOf(run) }),

@@ -6,11 +6,7 @@ import { basename, dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { VolumeId } from "../../../../src/core/model/ids.ts";
 import { stagingName } from "../../../../src/core/model/staging-volume.ts";
-import {
-  FOREIGN_SNAPSHOT_MESSAGE,
-  type RestoreRequest,
-  type VerifyResult,
-} from "../../../../src/core/protocol/backup-calls.ts";
+import { type RestoreRequest, type VerifyResult } from "../../../../src/core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
@@ -88,7 +84,8 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
   if (hasOtherNames || DATA_IS_NO_FOLDER.test(result.stderrTail))
     throw new DavitError(
       "conflict",
-      `${FOREIGN_SNAPSHOT_MESSAGE} ${id}: its files are not in a folder ${basename(path)}`,
+      `davit did not make backup ${id}: its files are not in a folder ${basename(path)}`,
+      { kind: "foreign_layout" },
     );
   // restic 0.12 exits with 0 even if it could not restore a file.
   if (result.exitCode !== 0 || result.stderrTail.includes("ignoring error")) throw resticError(result);

@@ -12,7 +12,6 @@ import {
   type ActivateRequest,
   type ActivateResponse,
   type AssignRoleRequest,
-  STAGED_DATA_MISSING_MESSAGE,
   type StoredVolume,
 } from "../../../../src/core/protocol/volume-store-calls.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
@@ -252,7 +251,7 @@ export class VolumeStore {
     if (existing !== undefined) checkReplaceable(existing, request);
     if (staged === undefined) {
       if (existing === undefined || request.mayBeUnchanged !== true)
-        throw new DavitError("conflict", STAGED_DATA_MISSING_MESSAGE);
+        throw new DavitError("conflict", "the new data is not there any more", { kind: "staged_data_missing" });
       const history = activatedHistory(request, existing.folder, clock.nowMs());
       await this.#files.write(existing.volume, { folder: existing.folder, history, operationId, digest });
       return existing.volume;
