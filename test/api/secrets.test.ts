@@ -154,6 +154,41 @@ describe("a shared secret", () => {
   });
 });
 
+describe("a rollback to a version whose secret is gone", () => {
+  const plain = serviceOf("shop", "web");
+  const put = ({ client }: Serving, value: string) =>
+    client("PUT /v1/secrets/{name}", { name: "token", body: { data: btoa(value), replace: true } });
+  const rollBack = ({ client }: Serving) => client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} });
+
+  async function deployInTurn({ client, backend }: Serving, ...stacks: readonly StackSpec[]): Promise<void> {
+    backend.model.node("n1");
+    for (const stack of stacks) {
+      await deploy(client, stack);
+      backend.run(60_000);
+    }
+  }
+
+  test("is refused after the secret was removed by command, until it is created again with the same value", async () => {
+    const serving = await serve();
+    await put(serving, "leaked");
+    await deployInTurn(serving, stackOf("shop", [withSecrets(plain, "token")]), stackOf("shop", [plain]));
+    await serving.client("DELETE /v1/secrets/{name}", { name: "token" });
+    expect((await refusal(rollBack(serving))).message).toContain("uses the secret token, which has been removed");
+    await put(serving, "another");
+    expect((await refusal(rollBack(serving))).code).toBe("conflict");
+    await put(serving, "leaked");
+    await rollBack(serving);
+    expect(await versionOf(serving, "shop_web")).toBe(1);
+  });
+
+  test("undoes a deployment that dropped the secret from the Compose file", async () => {
+    const serving = await serve();
+    await deployInTurn(serving, shop("one"), stackOf("shop", [plain]));
+    await rollBack(serving);
+    expect(await versionOf(serving, "shop_web")).toBe(1);
+  });
+});
+
 test("a secret's value appears in no response, event, audit entry or record", async () => {
   const { client, backend, socketPath, errors } = await serve();
   backend.model.node("n1");

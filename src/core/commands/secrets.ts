@@ -112,7 +112,10 @@ function updateUsersOfSecret(
   updateServices(state, changeSet, servicesToUpdate, change, context);
 }
 
-/** Removes a secret. Throws `in_use` while a service or a volume's backups use it. */
+/**
+ * Removes a secret with all its values, so that no rollback brings it back. Throws `in_use` while a service or a
+ * volume's backups use it.
+ */
 export function removeSecret(ref: string): Command<Secret> {
   return (state) => {
     const secret = findByNameOrId("secret", state.secret.values(), ref);
@@ -131,6 +134,9 @@ export function removeSecret(ref: string): Command<Secret> {
       );
     const changeSet = new ChangeSet();
     changeSet.remove("secret", secret);
+    const uses = state.serviceVersion.values().flatMap(({ spec }) => secretUses(spec.template.container));
+    for (const id of new Set(uses.filter((use) => use.secret === secret.name).map(({ value = "" }) => value)))
+      if (state.secretValue.has(id)) changeSet.addChange({ op: "delete", kind: "secretValue", id });
     changeSet.addEvent({
       type: "secret.removed",
       subject: { kind: "secret", id: secret.id, name: secret.name },

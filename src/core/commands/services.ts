@@ -3,7 +3,7 @@
 
 import { inheritedSkip, withCompletedVersions, withSkipIfCompleted } from "../facts/completed-versions.ts";
 import { currentVersion, specOf } from "../facts/current-version.ts";
-import { removedVolumeOf } from "../facts/removed-volumes.ts";
+import { removedNeedOf } from "../facts/removed-needs.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
@@ -210,7 +210,7 @@ export function revertToVersion(
   isAbort = false,
 ): CommandOutcome<Service> {
   const changeSet = new ChangeSet();
-  checkVolumesExist(state, service, targetVersion);
+  checkNothingRemoved(state, service, targetVersion);
   const next = applyRollback(state, changeSet, service, targetVersion, context, isAbort);
   restartDependents(state, changeSet, [next], context);
   return changeSet.finish(next);
@@ -240,14 +240,18 @@ export function applyRollback(
   return next;
 }
 
-/** Throws `conflict` if the version mounts a volume that has been removed, because its tasks would get an empty one. */
-export function checkVolumesExist(state: State, service: Service, version: number): void {
-  const removedName = removedVolumeOf(state, state.serviceVersion.get(versionKey(service.id, version)));
-  if (removedName === undefined) return;
+/** Throws `conflict` if the version needs a volume or a secret that has been removed. */
+export function checkNothingRemoved(state: State, service: Service, version: number): void {
+  const removed = removedNeedOf(state, state.serviceVersion.get(versionKey(service.id, version)));
+  if (removed === undefined) return;
+  const [need, hint] =
+    removed.kind === "volume"
+      ? ["mounts the volume", "deploy the earlier Compose file, with a volume that has the data"]
+      : ["uses the secret", "create the secret again with the value that it had, or deploy the earlier Compose file"];
   throw new DavitError(
     "conflict",
-    `cannot roll back ${service.name}: version ${version} mounts the volume ${removedName}, which has been removed`,
-    { hint: "deploy the earlier Compose file, with a volume that has the data" },
+    `cannot roll back ${service.name}: version ${version} ${need} ${removed.name}, which has been removed`,
+    { hint },
   );
 }
 

@@ -15,7 +15,7 @@ import {
   nodesWithOutdatedRoutes,
 } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes, volumeNames } from "../facts/per-replica-volumes.ts";
-import { removedVolumeOf } from "../facts/removed-volumes.ts";
+import { type RemovedNeed, removedNeedOf } from "../facts/removed-needs.ts";
 import { hasEverStarted, lastGoodVersion } from "../facts/rollouts.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { leaseMsOf } from "../facts/sites.ts";
@@ -466,16 +466,16 @@ export class ClusterView {
     const failed = this.requireVersion(id, rollout.toVersion);
     const usableVersion = (number: number): ServiceVersion | undefined => {
       const version = state.serviceVersion.get(versionKey(id, number));
-      if (version === undefined || removedVolumeOf(state, version) !== undefined) return undefined;
+      if (version === undefined || removedNeedOf(state, version) !== undefined) return undefined;
       return grantsToReturnTo(state, failed, version).length === 0 ? version : undefined;
     };
     return lastGoodVersion(service, usableVersion, rollout);
   }
 
-  /** Returns the name of a removed volume that the rollout's previous version mounts. */
-  removedVolumeToRollBack({ id }: Service, { fromVersion = 0 }: Rollout): string | undefined {
+  /** Returns a removed volume or secret that the rollout's previous version needs. */
+  removedNeedToRollBack({ id }: Service, { fromVersion = 0 }: Rollout): RemovedNeed | undefined {
     const { state } = this.#world;
-    return removedVolumeOf(state, state.serviceVersion.get(versionKey(id, fromVersion)));
+    return removedNeedOf(state, state.serviceVersion.get(versionKey(id, fromVersion)));
   }
 
   /** Returns the grants that the rollout's previous version lacks beyond those that the new version lacks. */

@@ -15,7 +15,7 @@ import { ChangeSet } from "../change-set.ts";
 import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
-import { applyRollback, checkVolumesExist, restartDependents } from "../services.ts";
+import { applyRollback, checkNothingRemoved, restartDependents } from "../services.ts";
 import { rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { byName } from "./deployment.ts";
@@ -41,7 +41,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
         warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
       warnings.push(...changedVolumeWarnings(current.spec, target.spec));
-      checkVolumesExist(state, service, target.version);
+      checkNothingRemoved(state, service, target.version);
       const next = applyRollback(state, changeSet, service, target.version, context);
       reverted.push(next);
       steps.push({

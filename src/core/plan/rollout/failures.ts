@@ -217,8 +217,8 @@ function describeWait(view: ClusterView, slots: readonly Slot[]): string {
 
 /** Says why the previous version cannot run again, or nothing if it can. */
 function blockedRollbackNote({ view }: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): string {
-  const [grants, volume] = [view.grantsToRollBack(service, rollout), view.removedVolumeToRollBack(service, rollout)];
+  const [grants, removed] = [view.grantsToRollBack(service, rollout), view.removedNeedToRollBack(service, rollout)];
   const prefix = `; it cannot return to version ${rollout.fromVersion}`;
   if (grants.length > 0) return `${prefix}, which needs the grants ${renderGrants(grants)}`;
-  return volume === undefined ? "" : `${prefix}, which mounts the removed volume ${volume}`;
+  return removed === undefined ? "" : `${prefix}, which needs the removed ${removed.kind} ${removed.name}`;
 }

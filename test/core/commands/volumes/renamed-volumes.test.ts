@@ -71,7 +71,7 @@ test("an update that fails after the earlier version's volume was removed pauses
     if (desired === "running") shop.world.status(id, { state: "failed", exitCode: 1, exhausted: true });
   shop.world.run(60_000);
   expect([...shop.world.state.rollout.values()]).toMatchObject([
-    { state: "paused", message: expect.stringContaining("version 1, which mounts the removed volume data") },
+    { state: "paused", message: expect.stringContaining("version 1, which needs the removed volume data") },
   ]);
   expect(
     shop.world.state.task.values().some((task) => task.desired === "running" && task.volumes.includes("data")),
