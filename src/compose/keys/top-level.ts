@@ -32,7 +32,7 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   "networks.*.external.name": legacyExternal,
   "networks.*.internal": keyRow(
     "davit",
-    "a service whose networks are all internal reaches no other machine; DNS and the ingress of its node still answer",
+    "a service whose networks are all internal reaches no other machine and resolves no public names; its node's ingress answers",
   ),
   "networks.*.ipam": keyRow("ignored", "davit assigns addresses from the pool set with --address-pool of davit up"),
   "networks.*.labels": mergedByName,

@@ -4,6 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import { type DnsClient, Zone } from "../../../workers/agent/network/dns/zone.ts";
+import { inNetworks, viewOf } from "../firewall/views.ts";
 import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";
 
 const shopWeb = serviceRoutes("shop", "web", {
@@ -265,4 +266,16 @@ describe("DNS clients", () => {
     expect(addresses(zone.identifyClient("10.210.3.10"), "db")).toEqual(["10.210.2.20"]);
     expect(addresses(zone.identifyClient("10.210.3.11"), "db")).toEqual(["10.210.2.20"]);
   });
+});
+
+test("a task whose networks are all internal resolves the cluster's names, and none of its queries leaves the cluster", () => {
+  const services = [
+    serviceRoutes("shop", "db", { networks: inNetworks("internal"), endpoints: [endpoint(1, 10)] }),
+    serviceRoutes("shop", "web", { networks: inNetworks("internal", "front"), endpoints: [endpoint(1, 11)] }),
+  ];
+  const mixed = new Zone(viewOf(services), (items) => items);
+  const [db, web] = [mixed.identifyClient("10.210.1.10"), mixed.identifyClient("10.210.1.11")];
+  expect(addresses(db, "tasks.web", mixed)).toEqual(["10.210.1.11"]);
+  for (const name of ["example.com", "_sip._tcp.example.com", "7.2.0.192.in-addr.arpa"])
+    expect([addresses(db, name, mixed), addresses(web, name, mixed)]).toEqual(["nxdomain", "forward"]);
 });

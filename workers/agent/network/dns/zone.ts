@@ -52,7 +52,8 @@ export type ZoneAnswer =
  */
 type NameEntry = { readonly service: ServiceRoutes; readonly network?: string; readonly isAdditionalName?: boolean };
 
-export type ZoneView = Pick<NetworkView, "mesh" | "services" | "node"> & Partial<Pick<NetworkView, "ingress">>;
+export type ZoneView = Pick<NetworkView, "mesh" | "services" | "node"> &
+  Partial<Pick<NetworkView, "ingress" | "networks">>;
 
 const NXDOMAIN: ZoneAnswer = { kind: "nxdomain" };
 const TASKS_PREFIX = "tasks.";
@@ -62,6 +63,7 @@ export class Zone {
   readonly #entries = new Map<string, NameEntry[]>();
   readonly #dottedHostnames: ReadonlyMap<string | undefined, readonly ServiceRoutes[]>;
   readonly #routedHosts: readonly string[];
+  readonly #internalNetworks: ReadonlySet<string>;
   readonly #clients = new Map<string, DnsClient>();
   readonly #reverseRecords = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
   readonly #pool: Cidr;
@@ -75,6 +77,7 @@ export class Zone {
     this.#shuffle = shuffle;
     this.#dottedHostnames = Map.groupBy(view.services, ({ dottedHostname }) => dottedHostname);
     this.#routedHosts = (view.ingress ?? []).flatMap(({ routes }) => routes.map(({ host }) => host));
+    this.#internalNetworks = new Set(view.networks?.filter(({ internal }) => internal).map(({ name }) => name));
     for (const service of view.services) this.#addService(service, view.node.nodeId);
     for (const address of hostAddresses(view.mesh)) this.#clients.set(address, { kind: "host", cacheScope: "host " });
   }
@@ -133,7 +136,14 @@ export class Zone {
     }
     // Cluster names are not forwarded, so they do not leak. Names without a dot are not forwarded either, because they
     // mean nothing outside the cluster.
-    return services !== undefined || !baseName.includes(".") ? NXDOMAIN : { kind: "forward" };
+    return services !== undefined || !baseName.includes(".") ? NXDOMAIN : this.#answerOutsideName(client);
+  }
+
+  /** As in Docker, a task whose networks are all internal gets no outside names, because queries can carry data out. */
+  #answerOutsideName(client: DnsClient): ZoneAnswer {
+    const networks = client.kind === "task" ? client.service.networks : [];
+    const isInternalOnly = networks.length > 0 && networks.every(({ network }) => this.#internalNetworks.has(network));
+    return isInternalOnly ? NXDOMAIN : { kind: "forward" };
   }
 
   /**
@@ -231,7 +241,7 @@ export class Zone {
     const serviceName = name.replace(/^(_[^.]*\.)+/, "");
     const { baseName, wantsTasks, slot } = this.#parseName(client, serviceName);
     const services = this.#visibleServices(client, baseName);
-    if (services === undefined && baseName.includes(".")) return { kind: "forward" };
+    if (services === undefined && baseName.includes(".")) return this.#answerOutsideName(client);
     const records: ZoneRecord[] = [];
     const additional: ZoneRecord[] = [];
     for (const service of services ?? []) {
@@ -266,7 +276,7 @@ export class Zone {
 
   #answerReverse(client: DnsClient, name: string, type: string): ZoneAnswer {
     const address = name.slice(0, -REVERSE_SUFFIX.length).split(".").toReversed().join(".");
-    if (!contains(this.#pool, address)) return { kind: "forward" };
+    if (!contains(this.#pool, address)) return this.#answerOutsideName(client);
     const entry = this.#reverseRecords.get(address);
     if (entry === undefined || !resolvableBy(client)({ service: entry.service })) return NXDOMAIN;
     const matchesType = type === "PTR" || type === "ANY";
