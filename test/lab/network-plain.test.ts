@@ -40,7 +40,7 @@ test("without encryption, services on two hosts reach each other by name, publis
   await stack.remove();
 });
 
-test("a deleted bridge is restored with its running containers, and Docker can start new ones on it", async () => {
+test("a deleted bridge is restored with its running containers, Docker can start new ones on it, and a deleted address returns", async () => {
   const stack = new LabStack(cluster, "bridge");
   const deploy = { placement: { constraints: ["node.hostname == n1"] } };
   const image = stack.image("v1");
@@ -55,6 +55,11 @@ test("a deleted bridge is restored with its running containers, and Docker can s
   expect(await lab.on("n1", `docker run --rm --network davit0 --entrypoint cat ${image} /proc/net/dev`)).toContain(
     "eth0",
   );
+  await lab.on("n1", "ip -4 address flush dev davit0");
+  for (const node of cluster.nodes)
+    await waitUntil(`the task answers again through ${node}`, 60_000, async () =>
+      (await fetchPage(cluster, node, 8085).catch(() => "")).includes("version=v1"),
+    );
   await stack.remove();
 });
 

@@ -16,6 +16,7 @@ const NETWORK: EngineNetwork = {
 /** A host with davit's container `web` on `veth1`, and another program's container on `veth2`. */
 class FakeHost implements BridgeRepairHost {
   index: string | undefined = "5";
+  address: string | undefined = "10.210.1.1";
   attached = new Map([["veth1", 11]]);
   record: EngineNetwork | Error | undefined = NETWORK;
   failure: string | undefined;
@@ -24,10 +25,11 @@ class FakeHost implements BridgeRepairHost {
   questionsToDocker = 0;
 
   deleteBridge(): void {
-    this.index = undefined;
+    this.index = this.address = undefined;
     this.attached = new Map();
   }
   bridgeIndex = (): Promise<string | undefined> => Promise.resolve(this.index);
+  isAddressMissing = (): boolean => this.index !== undefined && this.address === undefined;
   ports = (): Promise<ReadonlyMap<string, number>> => Promise.resolve(this.attached);
   hostInterfaceIndex = (id: string): Promise<number | undefined> => Promise.resolve(id === "web" ? 11 : undefined);
   interfaceNames = (): Promise<ReadonlyMap<number, string>> =>
@@ -41,6 +43,7 @@ class FakeHost implements BridgeRepairHost {
     if (this.failure !== undefined) return Promise.reject(new Error(this.failure));
     this.commands.push(...commands);
     if (commands.some((command) => command.startsWith("link add"))) this.index = "5";
+    if (commands.some((command) => command.startsWith("address replace"))) this.address = "10.210.1.1";
     if (commands.includes("link set dev veth1 master davit0")) this.attached.set("veth1", 11);
     return Promise.resolve();
   }
@@ -72,6 +75,14 @@ test("a deleted bridge is created again with its index, MTU and address, and get
   expect([await repair.reconcile(), repair.fault]).toEqual([false, undefined]);
 });
 
+test("a bridge that has lost its address gets it back", async () => {
+  await repair.reconcile();
+  host.address = undefined;
+  expect(await repair.reconcile()).toBe(true);
+  expect(host.commands).toEqual(["address replace 10.210.1.1/24 broadcast + dev davit0", "link set dev davit0 up"]);
+  expect(await repair.reconcile()).toBe(false);
+});
+
 test("while the bridge stays the same, the agent changes nothing and asks Docker only once", async () => {
   for (let count = 0; count < 3; count++) await repair.reconcile();
   expect([host.questionsToDocker, host.commands]).toEqual([1, []]);
@@ -100,7 +111,7 @@ test("a bridge that cannot be restored is a fault that names the cause and a com
   host.deleteBridge();
   host.failure = "Operation not permitted";
   await repair.reconcile();
-  expect(repair.fault).toMatch(/davit0 was deleted.*Operation not permitted.*systemctl restart docker/);
+  expect(repair.fault).toMatch(/davit0 or its address was deleted.*Operation not permitted.*systemctl restart docker/);
   host.failure = undefined;
   expect([await repair.reconcile(), repair.fault, host.index]).toEqual([true, undefined, "5"]);
 });

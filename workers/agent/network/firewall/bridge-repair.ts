@@ -1,6 +1,6 @@
-// Restores the containers' bridge after another program has deleted it. Docker does not notice the deletion: it keeps
-// the network, its containers run without a connection, and new ones cannot start. Docker finds the bridge by its name,
-// so it works with a bridge that the agent has created, and needs no restart.
+// Restores the containers' bridge after another program has deleted it or its address. Docker does not notice the
+// deletion: it keeps the network, its containers run without a connection, and new ones cannot start. Docker finds the
+// bridge by its name, so it works with a bridge that the agent has created, and needs no restart.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
@@ -20,6 +20,8 @@ const REMOVAL_GRACE_MS = 3_000;
 export interface BridgeRepairHost extends Pick<BridgePortHost, "ports" | "hostInterfaceIndex"> {
   /** Returns the bridge's interface index. Undefined if there is no bridge. */
   bridgeIndex(): Promise<string | undefined>;
+  /** Whether the bridge has running containers, but no IPv4 address. */
+  isAddressMissing(): boolean;
   /** Returns Docker's record of the bridge's network, if it has one. Rejects if Docker does not answer. */
   network(): Promise<EngineNetwork | undefined>;
   /** Returns the names of the host's interfaces, by index. */
@@ -55,7 +57,7 @@ export class BridgeRepair {
 
   /**
    * Repairs the bridge if necessary. Returns true if a repair was attempted, or if `fault` has changed. While the
-   * bridge stays the same, this only reads one file. Never rejects.
+   * bridge stays the same, this does not ask Docker. Never rejects.
    */
   async reconcile(): Promise<boolean> {
     if (this.#isRunning) return false;
@@ -75,7 +77,8 @@ export class BridgeRepair {
   async #reconcileOnce(): Promise<boolean> {
     const host = this.#host;
     const hadFault = this.#fault !== undefined;
-    if (!hadFault && this.#completeIndex !== undefined && this.#completeIndex === (await host.bridgeIndex()))
+    const isDamaged = hadFault || host.isAddressMissing();
+    if (!isDamaged && this.#completeIndex !== undefined && this.#completeIndex === (await host.bridgeIndex()))
       return false;
     const network = await host.network();
     const index = await host.bridgeIndex();
@@ -86,7 +89,7 @@ export class BridgeRepair {
     if (index !== undefined) this.#missingSinceMs = undefined;
     else if (network.members.length === 0 && !this.#hasGracePassed()) return false;
     const detached = await this.#findDetachedLinks(network);
-    if (index !== undefined && detached.length === 0 && !hadFault) {
+    if (index !== undefined && detached.length === 0 && !isDamaged) {
       this.#completeIndex = index;
       return false;
     }
@@ -119,9 +122,11 @@ export class BridgeRepair {
     try {
       await this.#host.changeLinks(commands);
       this.#fault = this.#missingSinceMs = undefined;
-      this.#log.warn(`another program deleted the bridge ${BRIDGE}: it is restored`, { containers: detached.length });
+      this.#log.warn(`another program deleted the bridge ${BRIDGE} or its address: it is restored`, {
+        containers: detached.length,
+      });
     } catch (error) {
-      this.#fault = `the containers' bridge ${BRIDGE} was deleted, and the agent cannot restore it: ${reasonOf(error)} (run 'systemctl restart docker' on the host)`;
+      this.#fault = `the containers' bridge ${BRIDGE} or its address was deleted, and the agent cannot restore it: ${reasonOf(error)} (run 'systemctl restart docker' on the host)`;
     }
     // Without a flush, containers would send to the deleted bridge's MAC address for up to a minute. A failed flush is
     // ignored, because the cached address expires anyway.

@@ -3,6 +3,7 @@
 // interface leads to each namespace.
 
 import { readdir } from "node:fs/promises";
+import { networkInterfaces } from "node:os";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ContainerEngine, EngineNetwork, NetworkMember } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -39,6 +40,12 @@ export class LinuxBridgePorts implements BridgePortHost, BridgeRepairHost {
 
   bridgeIndex(): Promise<string | undefined> {
     return readBridgeIndex();
+  }
+
+  isAddressMissing(): boolean {
+    // `networkInterfaces` leaves out a bridge without containers, whether or not it has an address.
+    if (readKernelFile(`/sys/class/net/${BRIDGE}/operstate`) !== "up") return false;
+    return networkInterfaces()[BRIDGE]?.some(({ family }) => family === "IPv4") !== true;
   }
 
   network(): Promise<EngineNetwork | undefined> {
