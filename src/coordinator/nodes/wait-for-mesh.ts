@@ -13,7 +13,7 @@ const RETRY_MS = 250;
 
 export type MeshWaitInput = Pick<AgentCalls, "measurePeer"> & { readonly clock: Clock };
 
-/** Resolves when all peers have answered, or else with the problem and its remedy. */
+/** Resolves when all peers have answered small and large packets, or else with the problem and its remedy. */
 export async function waitForMesh(
   input: MeshWaitInput,
   node: Node,
@@ -27,8 +27,8 @@ async function waitForPeer({ clock, measurePeer }: MeshWaitInput, node: Node, pe
   const deadlineMs = clock.bootMs() + TIMEOUT_MS;
   for (;;) {
     const failure = await measurePeer(node, peer.id, false).then((measurement) => {
-      const { problem, hint } = evaluatePeer(node.name, measurement);
-      return measurement.small.back > 0 ? undefined : `${problem}; ${hint}`;
+      const { verdict, problem, hint } = evaluatePeer(node.name, measurement);
+      return verdict === "bad" ? `${problem}; ${hint}` : undefined;
     }, reasonOf);
     if (failure === undefined || clock.bootMs() >= deadlineMs) return failure;
     await clock.sleep(RETRY_MS);
