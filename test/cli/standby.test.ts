@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { isCoordinatorFile, assertNoStoppedCoordinator } from "../../src/cli/standby/host.ts";
 import { throwIfOtherMemberRuns } from "../../src/cli/standby/other-member.ts";
-import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
+import { checkTakeover, describeRisk, offerToConfirmDead } from "../../src/cli/standby/takeover.ts";
 import { standbyOptions } from "../../src/cli/system/unit.ts";
 import type { StandbyView } from "../../src/contract/standby.ts";
 import { prepareStandbyData } from "../../src/coordinator/pair/hosts/standby-data.ts";
@@ -243,6 +243,22 @@ describe("davit takeover", () => {
       expect(describeRisk(risky)).toContain("are lost");
   });
 });
+
+test.each([
+  ["lost", "y", 1, "confirmed dead"],
+  ["lost", "n", 1, "lost"],
+  ["ready", "y", 0, "ready"],
+] as const)(
+  "after a takeover, a node that is %s and the answer %s give %i questions, and the node is %s",
+  async (presence, answer, questions, result) => {
+    const { backend, client, ids } = await clusterOf(2);
+    for (const id of ids.slice(0, 1)) backend.model.presence.set(id, presence);
+    const harness = new Harness({ answers: [answer] });
+    await offerToConfirmDead(harness.context(), client, "n1");
+    const node = await client("GET /v1/nodes/{ref}", { ref: "n1" });
+    expect([harness.asked.length, node.presence]).toEqual([questions, result]);
+  },
+);
 
 describe("the data directory on a standby's machine", () => {
   test("davit standby rm deletes davit's own files, but not a user's copies of them", () => {

@@ -4,10 +4,11 @@
 
 import { join } from "node:path";
 import { buildCommand } from "@stricli/core";
+import type { DavitClient } from "../../client/types.ts";
 import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
-import { askConfirmation, type CliContext, printInfo, printResult } from "../context.ts";
+import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { restoreData } from "../system/restore.ts";
 import { findSystemdService, isServiceActive, startService, systemctl, waitUntilReady } from "../system/service.ts";
 import { UNIT_NAME } from "../system/unit.ts";
@@ -18,7 +19,7 @@ export const takeover = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "make this member of a pair the primary, when the other is off and no witness can decide (as root)",
     fullDescription:
-      "Makes the coordinator on this machine continue alone. Run it on the machine that is left, when davit standby ls there tells you to. You vouch that the other coordinator's machine is off. davit says what may be lost and asks once. It refuses while a coordinator is connected to a node. Containers keep running. When the other machine returns, it becomes the standby, and keeps its old database in a folder.",
+      "Makes the coordinator on this machine continue alone. Run it on the machine that is left, when davit standby ls there tells you to. You vouch that the other coordinator's machine is off. davit says what may be lost and asks first. It refuses while a coordinator is connected to a node. Containers keep running. When the other machine returns, it becomes the standby, and keeps its old database in a folder.",
   },
   parameters: {
     flags: {
@@ -52,6 +53,25 @@ async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<voi
   }
   await waitUntilReady(this, dataDir);
   printResult(this, "this machine has the primary now; davit standby ls shows the rest");
+  if (!yes) await offerToConfirmDead(this, client, otherMemberOf(view));
+}
+
+/** Volumes wait for the other coordinator's node, which the user has just said is off. */
+export async function offerToConfirmDead(
+  context: CliContext,
+  client: DavitClient,
+  ref: string | undefined,
+): Promise<void> {
+  const node = (await client("GET /v1/nodes")).find(({ name }) => name === ref);
+  if (node === undefined || node.presence === "ready") return;
+  const question = `No new task gets a volume until ${ref} answers. Confirm that its host is off, and stays off for now?`;
+  if (!(await askYesNo(context, question))) return;
+  await client("POST /v1/nodes/{ref}/confirm-dead", { ref: node.id });
+  printResult(context, `${ref} is marked as dead; when it is back, run davit node activate ${ref}`);
+}
+
+function otherMemberOf(view: StandbyView | undefined): string | undefined {
+  return view?.answeredBy === view?.primary ? view?.standby : view?.primary;
 }
 
 /**
@@ -77,7 +97,7 @@ export function checkTakeover(view: StandbyView | undefined, force: boolean): vo
  * that it did not copy to this machine.
  */
 export function describeRisk(view: StandbyView | undefined): string {
-  const other = (view?.answeredBy === view?.primary ? view?.standby : view?.primary) ?? "the other coordinator";
+  const other = otherMemberOf(view) ?? "the other coordinator";
   // Both kinds of problem mean that this machine cannot get the deciding vote. With `vote_on_primary`, there is no
   // witness and the other coordinator has the vote. With `vote_unreachable`, the witness does not answer.
   const hasAllChanges = view?.problem?.kind === "vote_on_primary" || view?.problem?.kind === "vote_unreachable";
