@@ -4,6 +4,7 @@ import { specOf } from "../facts/current-version.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { type Secret, secretUses } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
+import { versionsOf } from "./versions.ts";
 
 /** Returns the services whose current version uses the secret. */
 export function servicesUsingSecret(state: State, name: string): readonly Service[] {
@@ -14,11 +15,17 @@ export function servicesUsingSecret(state: State, name: string): readonly Servic
 
 /**
  * Returns the stack that owns a secret. Returns undefined if the secret is shared, or if it came from the Compose file
- * of a stack that no longer uses it.
+ * of a stack that no longer uses it. After a rollback, the newest version still shows what that file uses.
  */
 export function ownerOfSecret(state: State, { name, stack, isCreatedByCommand }: Secret): string | undefined {
   if (isCreatedByCommand === true) return stack;
-  return servicesUsingSecret(state, name).some((service) => service.stack === stack) ? stack : undefined;
+  const services = [...state.service.values()].filter((service) => service.stack === stack);
+  const newestSpecs = services.flatMap(({ id }) => versionsOf(state, id).at(-1)?.spec ?? []);
+  const specs = [...services.map((service) => specOf(state, service)), ...newestSpecs];
+  const isUsed =
+    specs.some(({ template }) => secretUses(template.container).some(({ secret }) => secret === name)) ||
+    volumesUsingSecret(state, name).some((volume) => (volume.configuredByStack ?? volume.stack) === stack);
+  return services.length > 0 && isUsed ? stack : undefined;
 }
 
 /**

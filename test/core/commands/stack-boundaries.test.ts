@@ -6,6 +6,7 @@ import type { Command } from "../../../src/core/commands/command.ts";
 import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { repositoryReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { putSecret } from "../../../src/core/commands/secrets.ts";
+import { rollbackService } from "../../../src/core/commands/services.ts";
 import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
@@ -279,6 +280,24 @@ describe("secret of a stack", () => {
     expect(cluster.named("secret", "key")).toMatchObject({ stack: "renamed" });
     cluster.remove("renamed");
     expect(cluster.run(putSecret(secretOf("key", "one"), true)).stack).toBeUndefined();
+  });
+
+  test("a stack keeps a secret of its Compose file that no service uses since a rollback", () => {
+    const cluster = new Cluster();
+    cluster.deploy("shop", "services: {app: {image: web}}");
+    cluster.deploy("shop", OWN, { key: "one" });
+    cluster.run(rollbackService({ ref: "shop_app" }));
+    expect(() => cluster.run(putSecret(secretOf("key", "two"), true))).toThrow("belongs to stack shop");
+  });
+
+  test("a stack keeps a secret of its Compose file that only the backups of its volume use", () => {
+    const cluster = new Cluster();
+    const file = `services: {app: {image: web, volumes: ["data:/data"]}}
+volumes: {data: {x-davit: {backup: {repository: "n1:/srv", password: key}}}}
+secrets: {key: {name: key, environment: VALUE}}`;
+    cluster.deploy("shop", file, { key: "one" });
+    expect(() => cluster.run(putSecret(secretOf("key", "two"), true))).toThrow("belongs to stack shop");
+    expect(() => cluster.deploy("other", OWN, { key: "two" })).toThrow("belongs to stack shop");
   });
 
   test("a secret cannot be changed or removed while backups are encrypted with it", () => {
