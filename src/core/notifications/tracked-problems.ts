@@ -100,7 +100,8 @@ function markPresent(
   };
   if (entry === undefined) return { ...fresh, occurrences: [], recentReportsMs: [] };
   if (!entry.isPresent) {
-    const isContinued = entry.reported !== undefined || entry.occurrences.length > 0;
+    // An outage continues if it was reported and its end was not. A flapping problem consists of separate outages.
+    const isContinued = entry.reported?.isFlapping === false;
     return { ...entry, ...fresh, ...(isContinued ? { startedAt: entry.startedAt, logsSince: entry.logsSince } : {}) };
   }
   if (isCausedByNode) return { ...entry, problem, errorSinceMs, causedSinceMs: entry.causedSinceMs ?? nowMs };

@@ -313,6 +313,19 @@ describe("flapping", () => {
     expect(notifier.titles().slice(1)).toEqual(["service web does not run"]);
   });
 
+  test.each([
+    ["was too short for a notification", 1],
+    ["was reported as flapping", 3],
+  ])("a notification gives the start of this outage, not of an earlier one that %s", async (_, count) => {
+    const notifier = new Notifier("ntfy");
+    for (let round = 0; round < count; round++) {
+      await notifier.run(30, serviceDown("web"));
+      await notifier.run((6 * MINUTE) / count - 30);
+    }
+    await notifier.run(6 * MINUTE, serviceDown("web"));
+    expect(notifier.delivered.at(-1)?.message?.text).toContain("Since: 2027-01-15 08:06 UTC");
+  });
+
   test("however often a problem comes and goes, it causes at most three notifications per hour, and the last one reflects the final state", async () => {
     const seconds = fc.oneof(fc.integer({ min: 5, max: 200 }), fc.integer({ min: 200, max: 2_400 }));
     const property = fc.asyncProperty(
