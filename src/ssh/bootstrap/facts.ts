@@ -84,7 +84,7 @@ export type HostFacts = {
     readonly binarySha256: string;
     /** The number of davit containers, running or stopped, of any cluster. */
     readonly containerCount: number;
-    /** The user `davit` has a login session, which means that a coordinator is connected. */
+    /** A coordinator has a connection to the agent's control socket. */
     readonly isCoordinatorConnected: boolean;
   };
 };

@@ -156,8 +156,7 @@ section binary
 [ -f "$AGENT_BINARY" ] && sha256sum "$AGENT_BINARY" | cut -c1-64
 section containers
 [ -e "$NODE_FILE" ] && timeout 10 docker ps -aq --filter label=davit.cluster
-# A process of davit's user shows that a coordinator is connected.
+# A coordinator holds a connection (state 03) to the agent's control socket.
 section driven
-uid=$(id -u "$DAVIT_USER") &&
-  grep -hs '^Uid:' /proc/[0-9]*/status | awk -v uid="$uid" '$2 == uid { print "yes"; exit }'
+awk -v path="$CONTROL_SOCKET" '$6 == "03" && $8 == path { print "yes"; exit }' /proc/net/unix
 section end
