@@ -31,6 +31,7 @@ import oneWriter from "../../../docs/one-writer.md" with { type: "text" };
 import performance from "../../../docs/performance.md" with { type: "text" };
 import postgres from "../../../docs/postgres.md" with { type: "text" };
 import programs from "../../../docs/programs.md" with { type: "text" };
+import recoveryStates from "../../../docs/recovery-states.md" with { type: "text" };
 import rollouts from "../../../docs/rollouts.md" with { type: "text" };
 import scheduling from "../../../docs/scheduling.md" with { type: "text" };
 import secrets from "../../../docs/secrets.md" with { type: "text" };
@@ -75,6 +76,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     performance,
     postgres,
     programs,
+    "recovery-states": recoveryStates,
     rollouts,
     scheduling,
     secrets,
