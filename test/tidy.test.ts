@@ -229,6 +229,8 @@ describe("style", () => {
     ["a write with flush", "src/cli/planted.ts", `${HEADER}writeFile(path, text, { flush: true });\n`],
     ["a default protocol version", "src/api/planted.ts", `${HEADER}const a = status?.protocol ?? 1;\n`],
     ["a comparison of protocol versions", "src/cli/planted.ts", `${HEADER}const a = version.protocol >= 9;\n`],
+    ["a retired word for data in a message", "src/api/planted.ts", `${HEADER}const a = "n1 has an old copy";\n`],
+    ["a retired word for data in the manual", "docs/planted.md", "The volume is on hold.\n"],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

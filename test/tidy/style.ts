@@ -56,6 +56,11 @@ const LATER = /\b(TODO|FIXME|XXX)\b/;
 /** Metaphors that once were names. docs/internals.md lists the terms to use. */
 const RETIRED_NAMES =
   /(?:\b|_|[a-z](?=[A-Z]))(?:[Dd]oors?|[Ss]eat|[Dd]esk|[Oo]bedience|[Cc]hores?|[Dd]oomed|[Hh]omeOf|[Hh]omeless|[Pp]atience|[Uu]nseal|[Ee]pochChain|[Pp]airRow|[Oo]wnData|[Ii]sStranded)(?![a-z])|(?:\b|_)(?:DOORS?|SEATS?|PATIENCE|WAY_OUT)(?![A-Z])/;
+/** Former words for kinds of data. Users need only four: current data, second copy, old data and backup. */
+const RETIRED_DATA_WORDS =
+  /\b(old cop(y|ies)|(earlier|kept|other|present|replaced|stale|superseded) (data|copy|copies)|on hold|counts as gone)\b/i;
+/** The source, whose strings users read, and the pages of the manual that are not for developers. */
+const READ_BY_USERS = /^(src\/|workers\/|README\.md$|docs\/(?!internals|simulation|testing)[\w-]+\.md$)/;
 /** The only source files that name the released JSON field `wayOut`. */
 const WRITES_RELEASED_JSON =
   /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/nodes|cli\/node\/check)\.ts$/;
@@ -117,6 +122,7 @@ export const RULES: readonly Rule[] = [
     (path) => /^(src|workers)\//.test(path) && !WRITES_RELEASED_JSON.test(path),
     true,
   ),
+  never("says current data, second copy, old data or backup", RETIRED_DATA_WORDS, (path) => READ_BY_USERS.test(path)),
   never("leaves nothing to do later", LATER, (path) => isCode(path) || path.endsWith(".sql"), true),
   never("has no any", /(:|\bas|<|,)\s*any\b(?!\w)\s*([;,)=>[\]|&]|$)/),
   never(
