@@ -5,15 +5,17 @@ import type { CommandContext } from "../core/commands/command.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { putRegistryLogin, parseRegistryHost, removeRegistryLogin } from "../core/commands/registries.ts";
 import { createToken, resolveToken, revokeToken } from "../core/commands/tokens.ts";
+import { compareBy } from "../core/model/compare.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { UserToken } from "../core/model/records.ts";
 import type { RegistryView, TokenView } from "../contract/access.ts";
 import type { RegistryLogin } from "../core/model/registry-login.ts";
-import type { State } from "../core/model/world.ts";
+import { findCluster, type State } from "../core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type * as contract from "../contract/access.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend, options } = deps;
@@ -23,10 +25,10 @@ export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract>
 
   return {
     "GET /v1/tokens": () =>
-      [...backend.world().state.userToken.values()].map(toView).sort((a, b) => (a.createdAt < b.createdAt ? -1 : 1)),
+      [...backend.world().state.userToken.values()].map(toView).sort(compareBy(({ createdAt }) => createdAt)),
     "POST /v1/tokens": async ({ body, actor }) => {
       const { result } = await mutate(deps, actor, "token.create", createToken(body));
-      const [cluster] = backend.world().state.cluster.values();
+      const cluster = findCluster(backend.world().state);
       return { ...toView(result), token: await issueUserToken(options.signer, cluster?.id ?? "", result) };
     },
     "DELETE /v1/tokens/{ref}": async ({ params: { ref }, actor, ifMatch }) => {
@@ -35,7 +37,7 @@ export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract>
       return toView((await mutate(deps, actor, "token.revoke", command)).result);
     },
     "GET /v1/registries": () =>
-      [...backend.world().state.registryLogin.values()].map(registryView).sort((a, b) => (a.host < b.host ? -1 : 1)),
+      [...backend.world().state.registryLogin.values()].map(registryView).sort(compareBy((one) => one.host)),
     "PUT /v1/registries/{host}": async ({ params: { host }, body: { username, password }, actor, ifMatch }) => {
       const putCommand = putRegistryLogin({ host, username, sealedPassword: backend.encrypt(password) });
       const command = ifUnchanged(`login to ${host}`, ifMatch, findLogin(host), putCommand);

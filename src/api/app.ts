@@ -7,6 +7,7 @@ import { scopesOfToken } from "../auth/roles.ts";
 import { UserTokenCache, invalidTokenError } from "../auth/user-tokens.ts";
 import { type Contract, ENDPOINTS } from "../contract/api.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { findCluster } from "../core/model/world.ts";
 import { accessHandlers } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { bindEndpoint, type Handlers } from "./bind.ts";
@@ -169,7 +170,7 @@ async function authenticate(
   const token = /^Bearer ([\w.-]+)$/i.exec(c.req.header("authorization") ?? "")?.[1];
   if (token === undefined) throw invalidTokenError();
   const { state } = backend.world();
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   const record = await tokenCache.check(token, {
     verifier: options.verifier,
     issuer: cluster?.id ?? "",

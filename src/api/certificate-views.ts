@@ -3,8 +3,9 @@
 import type { CertificateView } from "../contract/ingress.ts";
 import { renewalAt } from "../core/ingress/plan-certificates.ts";
 import { type Certificate, listedCertificates } from "../core/model/certificate.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { ViewDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 /** Returns all certificates, sorted by name. */
 export function certificateViews({ backend }: ViewDependencies): readonly CertificateView[] {

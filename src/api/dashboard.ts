@@ -7,11 +7,12 @@ import { createInvitation } from "../core/commands/dashboard-logins.ts";
 import { disableDashboard, enableDashboard } from "../core/commands/dashboard.ts";
 import { dashboardOf } from "../core/model/dashboard.ts";
 import { certificateName } from "../core/model/ingress.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { tokenView } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 const INVITATION_SECRET_BYTES = 24;
 

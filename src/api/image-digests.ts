@@ -8,9 +8,9 @@ import { currentVersion } from "../core/facts/current-version.ts";
 import { mainSiteNodes } from "../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { NO_SUCH_IMAGE, type ResolveImageResponse } from "../core/protocol/image-calls.ts";
 import type { Backend } from "./backend.ts";
-import { optionalField } from "./view-helpers.ts";
 
 /**
  * Maximum number of nodes that are asked whether they already have the image. This limits the requests in a large

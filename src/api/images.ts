@@ -9,6 +9,7 @@ import { throwIfInvalid } from "../core/commands/checks/validation-error.ts";
 import { addImage, imageUserFinder, removeImage } from "../core/commands/images.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { hasAllBlobs, readImageContent } from "../images/config.ts";
 import { decompressed, withIdleTimeout } from "../images/streams.ts";
 import type { Backend } from "./backend.ts";
@@ -17,7 +18,7 @@ import type { Actor } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { checkImages } from "./image-digests.ts";
 import { unmountedVolumes } from "./image-volumes.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 /** An upload that sends no data for this long is aborted, so that a retry can resume it. */
 const UPLOAD_IDLE_TIMEOUT_MS = 30_000;

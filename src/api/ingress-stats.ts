@@ -2,6 +2,7 @@
 // demand. A node that does not answer is listed as missing and does not block the others.
 
 import type { IngressStatsView } from "../contract/ingress.ts";
+import { byName, compareBy } from "../core/model/compare.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import type { ServiceId } from "../core/model/ids.ts";
 import { type NodeTrafficStats, sumTrafficStats } from "../core/model/traffic-stats.ts";
@@ -18,7 +19,7 @@ export type NodeStatsResult = { readonly node: Node; readonly stats: NodeTraffic
  */
 export async function collectTrafficStats(backend: Backend): Promise<readonly NodeStatsResult[]> {
   const { state, presence } = backend.world();
-  const nodes = [...state.node.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const nodes = [...state.node.values()].toSorted(byName);
   return await Promise.all(
     nodes.map(async (node): Promise<NodeStatsResult> => {
       const nodePresence = presence.get(node.id);
@@ -53,7 +54,7 @@ export function ingressStatsView(
         : [{ service: name, total: sumTrafficStats(nodes.map(({ figures: stats }) => stats)), nodes }];
     });
   return {
-    services: services.sort((a, b) => (a.service < b.service ? -1 : 1)),
+    services: services.sort(compareBy((one) => one.service)),
     missing: nodeResults.flatMap(({ node, stats }) =>
       typeof stats === "string" ? [{ node: node.name, reason: stats }] : [],
     ),

@@ -11,6 +11,7 @@ import type { Certificate } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
 import { certificateName, optionsOf, type TrustedProxies } from "../core/model/ingress.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { World } from "../core/model/world.ts";
 import { findProblems } from "../core/problems/find-problems.ts";
 import { accessLogStream } from "./access-log-stream.ts";
@@ -25,7 +26,6 @@ import { summarizeService, serviceView, tasksByService } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 import { unservedRoutes } from "./unserved-routes.ts";
-import { optionalField } from "./view-helpers.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -9,6 +9,7 @@ import { taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { JobRun } from "../core/model/job.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { Service, Task } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { JobDetailView, JobView, RunView } from "../contract/jobs.ts";
@@ -20,7 +21,7 @@ import { isHistoryQuery, type LogSubject, logStream, lookUpOrFallback } from "./
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/jobs.ts";
 import { mayFitSoon } from "./unplaced-tasks.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

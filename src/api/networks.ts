@@ -3,10 +3,11 @@
 import type * as contract from "../contract/networks.ts";
 import { createNetwork, removeNetwork } from "../core/commands/networks.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { Network } from "../core/model/records.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { optionalField, toIsoTime } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 export function networkHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const networks = (): readonly Network[] => [...deps.backend.world().state.network.values()];

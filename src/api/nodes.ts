@@ -10,6 +10,8 @@ import { findByNameOrId } from "../core/commands/resolve.ts";
 import { clusterOf, isLost } from "../core/facts/nodes.ts";
 import { hasTerminated, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
+import { byName } from "../core/model/compare.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { ownValue } from "../core/model/own-value.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
@@ -33,13 +35,11 @@ import { type EventSink, eventStream } from "./event-stream.ts";
 import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
 import { defaultAcceptedRisk, prepareDeletionCheck } from "./volumes/deletion-guard.ts";
 import { keptVolumesOn } from "./volumes/volume-views.ts";
 import { nodesWith, pinOf } from "../core/facts/copies.ts";
-
-const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
 export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {
@@ -242,8 +242,8 @@ function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): Peer
     loss: 1 - smallPings.back / smallPings.sent,
     mtu: fullSizePings.bytes,
     carriesFullPackets: fullSizePings.back > 0,
-    ...(smallPings.medianMs === undefined ? {} : { latencyMs: smallPings.medianMs }),
-    ...(bitsPerSecond === undefined ? {} : { bitsPerSecond }),
+    ...optionalField("latencyMs", smallPings.medianMs),
+    ...optionalField("bitsPerSecond", bitsPerSecond),
   };
 }
 

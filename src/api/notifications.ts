@@ -9,11 +9,12 @@ import {
   removeNotificationChannel,
 } from "../core/commands/notification-channels.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { checkAddress } from "../core/notifications/address.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { allowedStackOf } from "./status.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 /** The Standard Webhooks specification allows 24 to 64 bytes. */
 const SIGNING_KEY_BYTES = 32;

@@ -8,6 +8,7 @@ import { versionsOf } from "../core/commands/versions.ts";
 import { changedVolumeWarnings } from "../core/facts/changed-volumes.ts";
 import { specOf } from "../core/facts/current-version.ts";
 import { supersedeCauseOf, isInProgress, phaseOf } from "../core/facts/rollouts.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { Service, ServiceVersion } from "../core/model/records.ts";
 import type { RolloutDetailView, RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import type { Rollout } from "../core/model/rollout.ts";
@@ -16,7 +17,7 @@ import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/rollouts.ts";
 import { summarizeService, serviceView } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -8,6 +8,7 @@ import { findByNameOrId } from "../core/commands/resolve.ts";
 import { servicesUsingSecret, volumesUsingSecret } from "../core/commands/secret-users.ts";
 import { putSecret, removeSecret } from "../core/commands/secrets.ts";
 import { findSecretByName } from "../core/commands/stacks/stack-secrets.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { type Secret, secretValueProblem } from "../core/model/secret.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import type { State } from "../core/model/world.ts";
@@ -16,7 +17,7 @@ import type * as contract from "../contract/secrets.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -83,7 +84,7 @@ function toEncryptedSecret(
   { name, labels, data }: SecretInput,
 ): IncomingSecret {
   const value = backend.encryptSecret(name, Buffer.from(data, "base64"));
-  return { name, ...(labels === undefined ? {} : { labels }), value };
+  return { name, ...optionalField("labels", labels), value };
 }
 
 function secretView(state: State, secret: Secret): SecretView {

@@ -32,6 +32,7 @@ import {
   templateOf,
 } from "../core/facts/tasks.ts";
 import { isClusterImage } from "../core/model/image.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import { isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode, type TaskTemplate } from "../core/model/service-spec.ts";
@@ -44,7 +45,6 @@ import { unavailableFolderHint, unavailableVolumeHint, taskUnavailableVolumeHint
 import type { ServiceSummary } from "./service-summary.ts";
 import { taskView } from "./tasks.ts";
 import { unservedRoutes } from "./unserved-routes.ts";
-import { optionalField } from "./view-helpers.ts";
 
 const PLACEMENT_HINT =
   "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that meets these requirements";

@@ -39,6 +39,8 @@ import type {
   ServiceView,
   UpdateStatusView,
 } from "../contract/services.ts";
+import { byName, compareText } from "../core/model/compare.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { publishedPortsOf } from "../core/model/published-port.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
 import type { Rollout } from "../core/model/rollout.ts";
@@ -62,7 +64,7 @@ import type * as contract from "../contract/services.ts";
 import { serviceProblem } from "./service-problem.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps), ...wholeSpecHandlers(deps) };
@@ -373,7 +375,7 @@ function lazyUsage(world: World): () => ClusterUsage {
 function uniqueByFrequency(reasons: readonly string[]): readonly string[] {
   const counts = new Map<string, number>();
   for (const reason of reasons) counts.set(reason, (counts.get(reason) ?? 0) + 1);
-  return [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1)).map(([reason]) => reason);
+  return [...counts].sort(([a, countA], [b, countB]) => countB - countA || compareText(a, b)).map(([reason]) => reason);
 }
 
 function serviceDetailView(world: World, nowMs: number, service: Service): ServiceDetailView {
@@ -401,7 +403,7 @@ export function serviceViews(world: World, nowMs: number, stack?: string): reado
   const tasks = tasksByService(world);
   return [...world.state.service.values()]
     .filter((service) => service.oneOffSourceId === undefined && (stack === undefined || service.stack === stack))
-    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .sort(byName)
     .map((service) => serviceView(world, nowMs, summarizeService(world, service, tasks.get(service.id) ?? []), usage));
 }
 

@@ -6,10 +6,10 @@ import type * as contract from "../contract/limits.ts";
 import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "../core/commands/limits.ts";
 import { hasConfinedWriter } from "../core/facts/confined-stacks.ts";
 import { LIMIT_NAMES, limitOf } from "../core/model/limits.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { matchesStack, otherStackError } from "../core/model/stack-name.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { optionalField } from "./view-helpers.ts";
 
 export function limitHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {

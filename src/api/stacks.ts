@@ -7,6 +7,7 @@ import { deployPartOfStack, deployStack, removeStack } from "../core/commands/st
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
 import { recordedProjectOf, withProject } from "../core/commands/stacks/record-project.ts";
 import { hasAssets } from "../core/commands/stacks/previous-files.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { hasAllBlobs } from "../images/config.ts";
 import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
 import { type Lifetime, previewExpiries, withLifetime } from "../core/commands/stacks/previews.ts";
@@ -23,7 +24,7 @@ import { encryptSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 import { existingDataWarning, findExistingData } from "./volumes/existing-data.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {

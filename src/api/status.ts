@@ -9,7 +9,7 @@ import { withAdminNotes } from "../core/confinement/hidden-texts.ts";
 import { currentVersion } from "../core/facts/current-version.ts";
 import { hasFailed, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import type { Service, Task } from "../core/model/records.ts";
-import { type State, versionKey } from "../core/model/world.ts";
+import { findCluster, type State, versionKey } from "../core/model/world.ts";
 import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import { placementProblems } from "../core/problems/placement.ts";
@@ -83,7 +83,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     controllers: deps.backend.controllers(),
     storage: deps.backend.storageStatus(),
     standby: deps.backend.standby?.view(),
-    cluster: world.state.cluster.values().next().value,
+    cluster: findCluster(world.state),
     tokens: [...world.state.userToken.values()],
     registryLogins: [...world.state.registryLogin.values()],
     stackGrants: visibleGrantViews(deps),

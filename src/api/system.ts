@@ -7,8 +7,10 @@ import { resolveService } from "../core/commands/resolve.ts";
 import { parseDurationMs } from "../core/model/duration.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { isId } from "../core/model/ids.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
 import type { AuditView, EventView, ProgressView, VersionView } from "../contract/system.ts";
+import { findCluster } from "../core/model/world.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
 import type { EventPage } from "./backend.ts";
 import { type Handlers, writeAuditEntry } from "./bind.ts";
@@ -19,7 +21,7 @@ import type { ApiDependencies } from "./dependencies.ts";
 import { progressView } from "./progress.ts";
 import { RoutePropagation } from "./route-propagation.ts";
 import type * as contract from "../contract/system.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 
 /** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE_SIZE = 500;
@@ -40,7 +42,7 @@ const UNSCHEDULABLE_GRACE_MS = 3_000;
 
 function versionView({ backend, options }: ApiDependencies, actor: Actor): VersionView {
   const token = backend.world().state.userToken.get(actor.id);
-  const [cluster] = backend.world().state.cluster.values();
+  const cluster = findCluster(backend.world().state);
   return {
     version: options.version ?? packageJson.version,
     protocol: PROTOCOL_VERSION,

@@ -6,6 +6,7 @@ import type * as contract from "../contract/task-streams.ts";
 import { createOneOff, createOneOffFromTemplate } from "../core/commands/one-off.ts";
 import { resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { isProgram } from "../core/model/program.ts";
 import type { HostStreamExit } from "../core/protocol/agent-api.ts";
 import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "../core/protocol/exec-frames.ts";
@@ -17,7 +18,6 @@ import { OneOffTemplates } from "./one-off-templates.ts";
 import { openOneOff } from "./one-off.ts";
 import { encryptSecrets } from "./secrets.ts";
 import { taskView } from "./tasks.ts";
-import { optionalField } from "./view-helpers.ts";
 
 export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

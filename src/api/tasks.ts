@@ -14,7 +14,9 @@ import {
   displayStateOf,
   taskName,
 } from "../core/facts/tasks.ts";
+import { compareText } from "../core/model/compare.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
 import type { TaskView } from "../contract/tasks.ts";
 import { versionKey, type World } from "../core/model/world.ts";
@@ -24,7 +26,7 @@ import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge
 import { isHistoryQuery, logStream, lookUpOrFallback } from "./logs/log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 import { programOf } from "../core/model/program-name.ts";
 
 function describeExec(argv: readonly string[], node = "no node"): string {
@@ -70,7 +72,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         ...rest,
         argv,
         tty: query.tty ?? false,
-        ...(workdir === undefined ? {} : { workingDir: workdir }),
+        ...optionalField("workingDir", workdir),
         ...(env === undefined ? {} : { env: parseEnv(env) }),
       };
       // An agent that is too old for one-off containers also cannot set variables for a command.
@@ -193,14 +195,10 @@ function describeLaggingNode({ state }: World, { id, name }: Node): string {
 /** Orders tasks by service, then slot or node, with the newest first within a slot. */
 export function compareTasks(a: TaskView, b: TaskView): number {
   return (
-    compare(a.service, b.service) ||
+    compareText(a.service, b.service) ||
     a.slot - b.slot ||
-    compare(a.node ?? "", b.node ?? "") ||
-    compare(b.createdAt, a.createdAt) ||
-    compare(a.id, b.id)
+    compareText(a.node ?? "", b.node ?? "") ||
+    compareText(b.createdAt, a.createdAt) ||
+    compareText(a.id, b.id)
   );
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

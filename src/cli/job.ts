@@ -5,6 +5,7 @@ import type { JobView, RunView } from "../contract/jobs.ts";
 import type { TaskView } from "../contract/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { MAX_MISSED_COUNT } from "../core/model/job.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { waitForOperation } from "./poll.ts";
@@ -31,7 +32,7 @@ const jobLs = buildCommand<LsFlags, [], CliContext>({
   },
   async func({ stack, graph, json }) {
     const client = await this.client();
-    const jobs = await client("GET /v1/jobs", stack === undefined ? {} : { stack });
+    const jobs = await client("GET /v1/jobs", optionalField("stack", stack));
     if (json) return printJson(this, jobs);
     if (jobs.length === 0)
       return await printEmptyList(
@@ -180,7 +181,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
     },
   },
   async func(flags, ref) {
-    const run = flags.run === undefined ? {} : { run: flags.run };
+    const run = optionalField("run", flags.run);
     await printLogs(this, flags, async (client, query, signal) => client.jobLogs(ref, { ...query, ...run }, signal));
   },
 });
@@ -206,7 +207,7 @@ const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?:
   async func({ run, detach, timeout = DEFAULT_TIMEOUT_MS }, ref) {
     const client = await this.client();
     const activeBefore = (await client("GET /v1/jobs/{ref}", { ref })).active;
-    const job = await client("POST /v1/jobs/{ref}/cancel", { ref, ...(run === undefined ? {} : { run }) });
+    const job = await client("POST /v1/jobs/{ref}/cancel", { ref, ...optionalField("run", run) });
     const runs = run === undefined ? [...new Set([...activeBefore, ...job.active])] : [run];
     printResult(this, `cancelling run ${runs.join(", ")} of ${job.name}`);
     if (detach) return;

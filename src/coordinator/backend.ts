@@ -7,6 +7,7 @@ import type { CommandContext } from "../core/commands/command.ts";
 import { guarded } from "../core/confinement/guard.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import type { Node, Task } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
@@ -228,7 +229,7 @@ function logQuery({ follow, tail, since }: TaskLogOptions): LogQuery {
   return {
     follow: follow ? "1" : "0",
     ...(tail === undefined ? {} : { tail: String(tail) }),
-    ...(since === undefined ? {} : { since }),
+    ...optionalField("since", since),
   };
 }
 
@@ -238,8 +239,8 @@ function execQuery({ argv, tty, cols, rows, user, workingDir, env }: TaskExecOpt
     tty: tty ? "1" : "0",
     ...(cols === undefined ? {} : { cols: String(cols) }),
     ...(rows === undefined ? {} : { rows: String(rows) }),
-    ...(user === undefined ? {} : { user }),
-    ...(workingDir === undefined ? {} : { workdir: workingDir }),
+    ...optionalField("user", user),
+    ...optionalField("workdir", workingDir),
     ...(env === undefined ? {} : { env: JSON.stringify(env) }),
   };
 }

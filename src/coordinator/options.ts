@@ -4,6 +4,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { optionalField } from "../core/model/optional-field.ts";
 import { DEFAULT_MESH_PORT, DEFAULT_POOL } from "../core/model/records.ts";
 import { renderCidr } from "../core/model/ip-address.ts";
 import { parseAddressPool } from "../core/model/subnets.ts";
@@ -95,9 +96,9 @@ export function readUpOptions(
     allowLostChanges: values["accept-lost-changes"] === true,
     acme: readAcme(values),
     rawOptions: rawOptionsOf(values),
-    ...(values["restore-from"] === undefined ? {} : { restoreFrom: values["restore-from"] }),
+    ...optionalField("restoreFrom", values["restore-from"]),
     ...readOneShotAction(values),
-    ...(listen === undefined ? {} : { listen }),
+    ...optionalField("listen", listen),
   };
 }
 
@@ -175,7 +176,7 @@ function readMesh(values: {
     throw new DavitError("invalid_input", `'${port}' is not a port`, {
       hint: `write --mesh-port ${DEFAULT_MESH_PORT}`,
     });
-  return { ...(encryption === undefined ? {} : { encryption }), ...(meshPort === undefined ? {} : { meshPort }) };
+  return { ...optionalField("encryption", encryption), ...optionalField("meshPort", meshPort) };
 }
 
 const ACME_DIRECTORIES: Readonly<Record<string, string>> = {
@@ -196,9 +197,9 @@ function readAcme(values: ReturnType<typeof parseFlags>): UpOptions["acme"] {
   const [caFile, dnsHook] = [values["acme-ca"], values["acme-dns-hook"]];
   return {
     directoryUrl,
-    ...(email === undefined ? {} : { email }),
-    ...(caFile === undefined ? {} : { caFile }),
-    ...(dnsHook === undefined ? {} : { dnsHook }),
+    ...optionalField("email", email),
+    ...optionalField("caFile", caFile),
+    ...optionalField("dnsHook", dnsHook),
   };
 }
 

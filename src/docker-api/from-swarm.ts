@@ -7,6 +7,7 @@ import { MIN_HEALTH_DURATION_MS } from "../contract/constants.ts";
 import { comparePorts, DYNAMIC_PORTS } from "../compose/spec/ports.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "../compose/x-davit/job.ts";
 import { unknownPlaceholders } from "../core/assignments/templates.ts";
+import { byName, compareBy } from "../core/model/compare.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -93,9 +94,9 @@ export function withSortedLists(spec: ServiceSpec): ServiceSpec {
     ...spec,
     template: {
       ...template,
-      container: { ...container, mounts: container.mounts.toSorted((a, b) => (a.target < b.target ? -1 : 1)) },
+      container: { ...container, mounts: container.mounts.toSorted(compareBy(({ target }) => target)) },
       ports: ports.toSorted(comparePorts),
-      networks: networks.toSorted((a, b) => (a.network < b.network ? -1 : 1)),
+      networks: networks.toSorted(compareBy(({ network }) => network)),
     },
   };
 }
@@ -165,7 +166,7 @@ function fromRuntimeOptions(container: Swarm.SwarmContainerSpec): RuntimeOptions
       ...(privileges.AppArmor?.Mode === "disabled" ? [SECURITY_OPTIONS.noAppArmor] : []),
     ]),
     sysctls: unlessEmpty(container.Sysctls),
-    ulimits: unlessEmpty(ulimits?.sort((a, b) => (a.name < b.name ? -1 : 1))),
+    ulimits: unlessEmpty(ulimits?.sort(byName)),
     extraHosts: sortedUnique(hosts),
     dns: unlessEmpty(dns.Nameservers),
     dnsSearch: unlessEmpty(dns.Search),
@@ -236,7 +237,7 @@ function fromPlacement(placement: Swarm.SwarmPlacement): PlacementSpec {
     return parsed.constraint;
   });
   return {
-    constraints: constraints.sort((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1)),
+    constraints: constraints.sort(compareBy((one) => JSON.stringify(one))),
     spreadOver: (placement.Preferences ?? []).map(({ Spread }) => Spread?.SpreadDescriptor ?? ""),
     maxPerNode: placement.MaxReplicas ?? 0,
     platforms: (placement.Platforms ?? []).map(({ OS, Architecture }) =>

@@ -16,11 +16,11 @@ import {
   toNodeLog,
 } from "../../core/logs/select-logs.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { answerWithin } from "../answer-within.ts";
-import { optionalField } from "../view-helpers.ts";
 
 /**
  * How long the logs of other nodes wait for an edge node. It counts as ready for a while after its link has failed. The

@@ -9,10 +9,10 @@ import {
   selectedTaskLogs,
 } from "../../core/logs/select-logs.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import { waitForAbort } from "../event-stream.ts";
-import { optionalField } from "../view-helpers.ts";
 import type { FoundLogs } from "./find-logs.ts";
 import type { LogRequest } from "./log-request.ts";
 import type { ReadPositions } from "./past-lines.ts";

@@ -6,9 +6,9 @@ import { toLogTime } from "../../core/logs/line-filter.ts";
 import { limitToLast, mergeByTime, mergeLogs } from "../../core/logs/merge-lines.ts";
 import { type NodeLog, toNodeLog } from "../../core/logs/select-logs.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { Node } from "../../core/model/records.ts";
 import { logKey, type ReadLogsMessage } from "../../core/protocol/log-calls.ts";
-import { optionalField } from "../view-helpers.ts";
 import type { FoundLogs } from "./find-logs.ts";
 import { type LogRequest, toLogLine } from "./log-request.ts";
 

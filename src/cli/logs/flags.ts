@@ -4,6 +4,7 @@ import type { LogQuery } from "../../client/types.ts";
 import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseDurationMs } from "../../core/model/duration.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { parseLocalTimeMs } from "../times.ts";
 
 export type LogFlags = {
@@ -83,13 +84,13 @@ export function toLogQuery(flags: LogFlags, nowMs: number): LogQuery {
   return {
     follow,
     ...(tail !== undefined && tail !== Infinity && { tail }),
-    ...(sinceTime !== undefined && { since: sinceTime }),
+    ...optionalField("since", sinceTime),
     ...(until !== undefined && { until: parseTime(until, nowMs, sinceMs) }),
-    ...(grep !== undefined && { grep }),
+    ...optionalField("grep", grep),
     ...(ignoreCase === true && { ignoreCase }),
     ...(all === true && { all }),
-    ...(task !== undefined && { task }),
-    ...(attempt !== undefined && { attempt }),
+    ...optionalField("task", task),
+    ...optionalField("attempt", attempt),
   };
 }
 

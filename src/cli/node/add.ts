@@ -6,6 +6,7 @@ import type { DavitClient } from "../../client/types.ts";
 import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail, reasonOf } from "../../core/model/errors.ts";
 import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
@@ -315,9 +316,9 @@ async function resolveSshTarget({ context, flags }: JoinJob, target: string): Pr
   const { resolveTarget } = await import("../../ssh/config/resolve.ts");
   return resolveTarget(target, {
     environment: context.env,
-    ...(context.env["HOME"] === undefined ? {} : { home: context.env["HOME"] }),
-    ...(flags.identity === undefined ? {} : { identityFiles: flags.identity }),
-    ...(flags.sshConfig === undefined ? {} : { configFile: flags.sshConfig }),
+    ...optionalField("home", context.env["HOME"]),
+    ...optionalField("identityFiles", flags.identity),
+    ...optionalField("configFile", flags.sshConfig),
   });
 }
 
@@ -330,9 +331,9 @@ function buildJoinRequest(
     ...access,
     labels,
     acceptNewHostKey: flags.acceptHostKey,
-    ...(flags.name === undefined ? {} : { name: flags.name }),
-    ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
-    ...(sudoPassword === undefined ? {} : { sudoPassword }),
+    ...optionalField("name", flags.name),
+    ...optionalField("meshEndpoint", meshEndpoint),
+    ...optionalField("sudoPassword", sudoPassword),
     ...(flags.takeOver ? { takeOver: true } : {}),
   };
 }
@@ -398,7 +399,7 @@ export function toDisplayError(error: unknown, skippedKeyMessages: readonly stri
     kind: error.kind,
     details: [...details, ...skippedKeyMessages.map((message) => ({ message }))],
     cause: error,
-    ...(error.hint === undefined ? {} : { hint: error.hint }),
+    ...optionalField("hint", error.hint),
   });
 }
 
@@ -428,9 +429,9 @@ export function detailsOf({ target, error }: Failure): readonly ErrorDetail[] {
   if (!(error instanceof DavitError)) return [{ where: target, message: reasonOf(error) }];
   const summary = {
     where: target,
-    ...(error.kind === undefined ? {} : { kind: error.kind }),
+    ...optionalField("kind", error.kind),
     message: error.message,
-    ...(error.hint === undefined ? {} : { hint: error.hint }),
+    ...optionalField("hint", error.hint),
   };
   const nestedDetails = error.details.map((detail) => ({
     ...detail,

@@ -6,6 +6,7 @@ import { NODE_ROLES } from "../../contract/constants.ts";
 import type { NodePatch, NodeView } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { SshAddress } from "../../core/model/records.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { NODE_REF } from "../refs.ts";
@@ -86,14 +87,14 @@ export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         "nothing to change: give --address, --host-key, --endpoint, --name, --role, --generic, --gateway, --site, --lease or --bandwidth",
       );
     const patch: NodePatch = {
-      ...(flags.name === undefined ? {} : { name: flags.name }),
-      ...(flags.role === undefined ? {} : { role: flags.role }),
-      ...(flags.hostKey === undefined ? {} : { hostKeyFingerprint: flags.hostKey }),
+      ...optionalField("name", flags.name),
+      ...optionalField("role", flags.role),
+      ...optionalField("hostKeyFingerprint", flags.hostKey),
       ...(flags.generic === undefined ? {} : { generic: parseGenericResources(flags.generic) }),
       ...(flags.endpoint === undefined ? {} : { meshEndpoint: parseEndpointOrNone(flags.endpoint) }),
       ...(flags.gateway === undefined ? {} : { gateway: parseEndpointOrNone(flags.gateway) }),
       ...(flags.force === true ? { force: true } : {}),
-      ...(flags.site === undefined ? {} : { site: flags.site }),
+      ...optionalField("site", flags.site),
       ...linkPatchOf(flags),
     };
     const address = flags.address === undefined ? undefined : await parseAddress(flags.address);

@@ -6,6 +6,7 @@ import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } f
 import { retainedDataNote } from "../../core/commands/volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../../core/commands/volumes/shared-volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { isJobMode } from "../../core/model/service-spec.ts";
 import {
   ALWAYS_JSON_FLAG,
@@ -48,7 +49,7 @@ const serviceLs = buildCommand<LsFlags, [], CliContext>({
   },
   async func({ stack, json }) {
     const client = await this.client();
-    const services = await client("GET /v1/services", stack === undefined ? {} : { stack });
+    const services = await client("GET /v1/services", optionalField("stack", stack));
     if (json) return printJson(this, services);
     if (services.length === 0)
       return await printEmptyList(
@@ -216,7 +217,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     const env = parseVariables(flags.envAdd ?? [], flags.envRm ?? []);
     const patch: ServicePatch = {
       ...(flags.force ? { force: true } : {}),
-      ...(flags.image === undefined ? {} : { image: flags.image }),
+      ...optionalField("image", flags.image),
       ...(Object.keys(env).length === 0 ? {} : { env }),
     };
     if (Object.keys(patch).length === 0)
@@ -262,7 +263,7 @@ export async function rollBackService(context: CliContext, flags: RollbackFlags,
   printTargetCluster(context);
   const service = await client("POST /v1/services/{ref}/rollback", {
     ref,
-    body: flags.to === undefined ? {} : { to: flags.to },
+    body: optionalField("to", flags.to),
   });
   printResult(context, `${service.name} returns to version ${service.version}`);
   for (const warning of service.warnings ?? []) printInfo(context, `warning: ${warning}`);

@@ -5,6 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { parsePortRange } from "../../compose/spec/values.ts";
 import { type ComposeNode, get, type MapNode } from "../../compose/tree/node.ts";
 import { DavitError, withLegacyHint } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import type {
   ExportResult,
@@ -165,10 +166,10 @@ function toExportOptions(flags: Flags, stack: StackSpec, merged: MapNode): Expor
     networkPolicies,
     imagePullSecrets: flags.imagePullSecret ?? [],
     exposedPorts: mapServiceDefinitions(stack, merged, (service) => readExposedPorts(get(service, "expose"))),
-    ...(namespace === undefined ? {} : { namespace }),
-    ...(ingressClass === undefined ? {} : { ingressClass }),
-    ...(ingressTlsSecret === undefined ? {} : { ingressTlsSecret }),
-    ...(storageClass === undefined ? {} : { storageClass }),
+    ...optionalField("namespace", namespace),
+    ...optionalField("ingressClass", ingressClass),
+    ...optionalField("ingressTlsSecret", ingressTlsSecret),
+    ...optionalField("storageClass", storageClass),
   };
 }
 

@@ -3,6 +3,7 @@
 import type { DavitClient } from "../../client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "../../contract/nodes.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { CliContext } from "../context.ts";
 import { JoinProgressPrinter } from "../node/join-progress.ts";
 import { JoinPrompts } from "../node/join-prompts.ts";
@@ -99,13 +100,13 @@ export class NodeUpgrader {
       ...access
     } = resolveTarget(user === undefined ? address : `${user}@${address}`, {
       environment: this.#context.env,
-      ...(identity === undefined ? {} : { identityFiles: identity }),
-      ...(sshConfig === undefined ? {} : { configFile: sshConfig }),
+      ...optionalField("identityFiles", identity),
+      ...optionalField("configFile", sshConfig),
     });
     const request: JoinRequest = {
       ...access,
       acceptNewHostKey: false,
-      ...(this.#sudoPassword === undefined ? {} : { sudoPassword: this.#sudoPassword }),
+      ...optionalField("sudoPassword", this.#sudoPassword),
     };
     return { request, lockedKeys };
   }
@@ -115,9 +116,9 @@ function loginOf({ user, identities, agentSocket, identitiesOnly, sudoPassword }
   return {
     user,
     identities,
-    ...(agentSocket === undefined ? {} : { agentSocket }),
-    ...(identitiesOnly === undefined ? {} : { identitiesOnly }),
-    ...(sudoPassword === undefined ? {} : { sudoPassword }),
+    ...optionalField("agentSocket", agentSocket),
+    ...optionalField("identitiesOnly", identitiesOnly),
+    ...optionalField("sudoPassword", sudoPassword),
   };
 }
 

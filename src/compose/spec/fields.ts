@@ -1,6 +1,7 @@
 // Defines readers for Compose keys that map to one spec field each; keys/services.ts assigns them to the keys.
 // Unordered lists are sorted, so that the spec hash does not depend on their order in the file. Pure.
 
+import { byName, compareBy } from "../../core/model/compare.ts";
 import type { ContainerSpec, RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow, SpecPart, FieldReader } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
@@ -139,7 +140,7 @@ export function readUlimits(reader: ComposeReader, node: ComposeNode, path: stri
     const value = reader.number(limit, keyPath, range);
     return value === undefined ? [] : [{ name, soft: value, hard: value }];
   });
-  return limits.sort((a, b) => (a.name < b.name ? -1 : 1));
+  return limits.sort(byName);
 }
 
 export function readDevices(reader: ComposeReader, node: ComposeNode, path: string): RuntimeOptions["devices"] {
@@ -169,7 +170,7 @@ export function readDevices(reader: ComposeReader, node: ComposeNode, path: stri
       );
     return [{ source, target: target ?? source, permissions: permissions ?? "rwm" }];
   });
-  return devices.sort((a, b) => (a.target < b.target ? -1 : 1));
+  return devices.sort(compareBy((one) => one.target));
 }
 
 export function readDeviceCgroupRules(

@@ -3,6 +3,7 @@
 
 import { posix } from "node:path";
 import type { BindMount, Mount, TmpfsMount } from "../../core/model/mounts.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { startsWithPwdOrHome } from "../tree/paths.ts";
 import type { LocalMounts, LocalSource } from "./local-mounts.ts";
@@ -145,7 +146,7 @@ function readShortSyntax(context: MountContext, node: ComposeNode, path: string)
     readOnly: options.includes("ro"),
     createSource: true,
     ...(options.includes("nocopy") ? { noCopy: true } : {}),
-    ...(propagation === undefined ? {} : { propagation }),
+    ...optionalField("propagation", propagation),
   });
 }
 
@@ -186,9 +187,9 @@ function mountOf(context: MountContext, node: ComposeNode, path: string, mount: 
   const { noCopy, subpath } = mount;
   const { spec: volume, folder } = declaredVolume;
   const options = {
-    ...(noCopy === undefined ? {} : { noCopy }),
-    ...(subpath === undefined ? {} : { subpath }),
-    ...(volume.perReplica === undefined ? {} : { perReplica: volume.perReplica }),
+    ...optionalField("noCopy", noCopy),
+    ...optionalField("subpath", subpath),
+    ...optionalField("perReplica", volume.perReplica),
   };
   if (folder === undefined) return { kind: "volume", volume: volume.name, target, readOnly, ...options };
   const localMount = localMounts.read(node.at, path, { source: folder, target, readOnly, mustExist: false, volume });
@@ -207,7 +208,7 @@ function bindOf({ source, target, readOnly, createSource, propagation }: ParsedM
     target,
     readOnly,
     ...(createSource === true ? { createSource } : {}),
-    ...(propagation === undefined ? {} : { propagation }),
+    ...optionalField("propagation", propagation),
   };
 }
 
@@ -250,7 +251,7 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
       target,
       readOnly,
       ...(noCopy === true ? { noCopy } : {}),
-      ...(subpath === undefined ? {} : { subpath }),
+      ...optionalField("subpath", subpath),
     });
   }
   const propagation = reader.oneOf(get(options, "propagation"), `${path}.bind.propagation`, PROPAGATIONS);
@@ -260,7 +261,7 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
     target,
     readOnly,
     createSource: reader.bool(get(options, "create_host_path"), `${path}.bind.create_host_path`) ?? true,
-    ...(propagation === undefined ? {} : { propagation }),
+    ...optionalField("propagation", propagation),
   });
 }
 
@@ -279,8 +280,8 @@ function tmpfsOf(
   return {
     kind: "tmpfs",
     target,
-    ...(sizeBytes === undefined ? {} : { sizeBytes }),
-    ...(mode === undefined ? {} : { mode }),
+    ...optionalField("sizeBytes", sizeBytes),
+    ...optionalField("mode", mode),
     ...(options.length === 0 ? {} : { options }),
   };
 }

@@ -2,6 +2,7 @@
 // that need a command or decryption are read later, at deploy time. A secret is read only if a service uses it.
 
 import type { StackSpec } from "../../contract/service-spec.ts";
+import { byName, compareBy } from "../../core/model/compare.ts";
 import type { SecretMount } from "../../core/model/mounts.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
 import type { ContainerSpec, Labels } from "../../core/model/service-spec.ts";
@@ -59,7 +60,7 @@ export class Secrets {
 
   /** The sources of the non-external secrets that services use, sorted by name. */
   get usedSources(): readonly SecretSource[] {
-    return [...this.#sources.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return [...this.#sources.values()].sort(byName);
   }
 
   /** The absolute paths of the files that hold the value of a declared secret without encryption. */
@@ -98,9 +99,7 @@ export class Secrets {
       const secret = this.#useSecret(at, keyPath, secretKey);
       return secret === undefined ? [] : [{ variable, secret }];
     });
-    return variables.length === 0
-      ? {}
-      : { secretEnv: variables.toSorted((a, b) => (a.variable < b.variable ? -1 : 1)) };
+    return variables.length === 0 ? {} : { secretEnv: variables.toSorted(compareBy((each) => each.variable)) };
   }
 
   #readMount(item: ComposeNode, path: string): SecretMount | undefined {

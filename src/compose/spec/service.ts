@@ -5,6 +5,7 @@ import { isImageName } from "../../core/model/image-name.ts";
 import { builtImageName } from "../../core/model/image.ts";
 import type { IngressSpec } from "../../core/model/ingress.ts";
 import type { Mount } from "../../core/model/mounts.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -69,11 +70,11 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     mode,
     ...(isJobMode(mode) ? { job: readJob(context, jobKeys, path) } : {}),
     template,
-    ...(imageCheck === undefined ? {} : { imageCheck }),
+    ...optionalField("imageCheck", imageCheck),
     ...readEndpoint(context, { map, deploy, extension, path, fullName, hasDnsNames: hasDnsNames(mode, template) }),
     update: readUpdatePolicy(reader, deploy, extension, "update", path),
     rollback: readUpdatePolicy(reader, deploy, extension, "rollback", path),
-    ...(ingress === undefined ? {} : { ingress }),
+    ...optionalField("ingress", ingress),
     ...scaling,
     ...readExtensionFields(context, "spec", extension, path),
   };
@@ -210,9 +211,9 @@ function readContainer(context: ServiceContext, map: MapNode, path: string, full
     stopGraceMs: reader.duration(...field("stop_grace_period")) ?? DEFAULT_STOP_GRACE_MS,
     runtime: readRuntime(reader, rows, map, path),
     ...readFields(reader, rows, "container", map, path),
-    ...(networkMode === undefined ? {} : { networkMode }),
-    ...(postStart === undefined ? {} : { postStart }),
-    ...(preStop === undefined ? {} : { preStop }),
+    ...optionalField("networkMode", networkMode),
+    ...optionalField("postStart", postStart),
+    ...optionalField("preStop", preStop),
   };
 }
 

@@ -1,6 +1,8 @@
 // Defines the tree of a parsed Compose file, and helpers for it. Each node has a source location, so that problems can
 // name file, line and column. Pure.
 
+import { compareText } from "../../core/model/compare.ts";
+
 export type SourceLocation = { readonly file: string; readonly line: number; readonly column: number };
 
 /** When files are merged, `!reset` removes a value and `!override` replaces it instead of merging. */
@@ -54,16 +56,12 @@ export function sortProblems(problems: readonly Problem[]): readonly Problem[] {
   const unique = new Map(problems.map((problem) => [renderProblem(problem), problem]));
   return [...unique.values()].sort(
     (a, b) =>
-      compare(a.at.file, b.at.file) ||
+      compareText(a.at.file, b.at.file) ||
       a.at.line - b.at.line ||
       a.at.column - b.at.column ||
-      compare(a.path, b.path) ||
-      compare(a.message, b.message),
+      compareText(a.path, b.path) ||
+      compareText(a.message, b.message),
   );
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 /** Creates a string node at the given location. */

@@ -1,6 +1,7 @@
 // Reads `x-davit.policy`, which lists the services that may connect to a service, and on which ports. Without a policy,
 // all services on a common network may connect to every port.
 
+import { compareBy, compareText } from "../../core/model/compare.ts";
 import type { AllowedCaller, PortProtocol, EndpointSpec } from "../../core/model/service-spec.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";
@@ -43,7 +44,7 @@ export function readAccessPolicy(
     if (callers.has(from)) reader.reportProblem(item.at, keyPath, `names ${name} twice`);
     callers.set(from, { from, ports });
   }
-  return { policy: [...callers.values()].toSorted((a, b) => (a.from < b.from ? -1 : 1)) };
+  return { policy: [...callers.values()].toSorted(compareBy((one) => one.from)) };
 }
 
 /** Returns the ports sorted by number, TCP before UDP. */
@@ -59,5 +60,5 @@ function readPorts(reader: ComposeReader, node: ComposeNode | undefined, path: s
     const protocol: PortProtocol = match?.[2] === "udp" ? "udp" : "tcp";
     ports.set(`${port}/${protocol}`, { port, protocol });
   }
-  return [...ports.values()].toSorted((a, b) => a.port - b.port || (a.protocol < b.protocol ? -1 : 1));
+  return [...ports.values()].toSorted((a, b) => a.port - b.port || compareText(a.protocol, b.protocol));
 }

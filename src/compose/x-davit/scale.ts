@@ -1,6 +1,7 @@
 // Reads `x-davit.scale`, which sets two things: how a service scales down when it is idle, and, with `max`, how its
 // number of replicas follows its load.
 
+import { optionalField } from "../../core/model/optional-field.ts";
 import { clampToBounds, MIN_IDLE_MS } from "../../core/model/scale.ts";
 import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "../../core/model/service-spec.ts";
 import { type KeyTable, keyRow, rowsForChildKeys } from "../keys/row.ts";
@@ -57,7 +58,7 @@ export function readScale(
     return reader.reportProblem(map.at, path, message) ?? {};
   }
   const scale = !hasMax || hasIdle || min === 0 ? readIdleSettings(reader, map, path, min, ports) : undefined;
-  const idleFields = scale === undefined ? {} : { scale };
+  const idleFields = optionalField("scale", scale);
   if (autoscale === undefined) return idleFields;
   const replicas = clampToBounds(autoscale, mode.replicas);
   if (replicasNode !== undefined && replicas !== mode.replicas)
@@ -115,7 +116,7 @@ function readAutoscale(reader: ComposeReader, map: MapNode, path: string, min: n
   return {
     min,
     max,
-    ...(cpuCores === undefined ? {} : { cpuCores }),
-    ...(requestsPerSecond === undefined ? {} : { requestsPerSecond }),
+    ...optionalField("cpuCores", cpuCores),
+    ...optionalField("requestsPerSecond", requestsPerSecond),
   };
 }

@@ -3,6 +3,7 @@
 // they do not change its hash.
 
 import { posix } from "node:path";
+import { optionalField } from "../../core/model/optional-field.ts";
 import {
   type Affinity,
   MAX_DRAIN_MS,
@@ -145,9 +146,9 @@ export function readPlacementOptions(
   );
   const colocatedService = readColocation(reader, get(extension, "with"), `${path}.with`, ownName, toFullName);
   return {
-    ...(affinity === undefined ? {} : { affinity }),
-    ...(antiAffinity === undefined ? {} : { antiAffinity }),
-    ...(colocatedService === undefined ? {} : { with: colocatedService }),
+    ...optionalField("affinity", affinity),
+    ...optionalField("antiAffinity", antiAffinity),
+    ...optionalField("with", colocatedService),
     ...readPriority(reader, extension, path),
   };
 }
@@ -270,7 +271,7 @@ export function readOnLeaseLost(
   const lease = get(extension, "lease");
   if (policy === "stop") {
     const leaseMs = reader.duration(lease, `${path}.lease`);
-    return { onLeaseLost: "stop", ...(leaseMs === undefined ? {} : { leaseMs }) };
+    return { onLeaseLost: "stop", ...optionalField("leaseMs", leaseMs) };
   }
   if (lease !== undefined) {
     reader.reportProblem(

@@ -20,6 +20,7 @@ import type {
   EncryptedCertificate,
 } from "../../core/model/certificate.ts";
 import type { Change } from "../../core/model/records.ts";
+import { findCluster } from "../../core/model/world.ts";
 import {
   type CertificateIssuer,
   type CertificateFactory,
@@ -172,7 +173,7 @@ export class CertificateController extends Controller {
     const existingAuthority = queue.state.authority.get("internal");
     if (existingAuthority !== undefined) return existingAuthority;
     const keyPem = factory.newKey();
-    const [cluster] = queue.state.cluster.values();
+    const cluster = findCluster(queue.state);
     const name = `davit ${cluster?.name ?? "cluster"} ${cluster?.id.slice(0, 8) ?? ""}`.trim();
     const record: CertificateAuthority = {
       id: "internal",

@@ -6,6 +6,7 @@
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { Node } from "../../core/model/records.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";
 import { emptyState, type State } from "../../core/model/world.ts";
@@ -169,8 +170,8 @@ export class PairMember {
       isPaired: isPaired(pairRecord),
       isProtected: role === "primary" && cause === undefined,
       unreachedByStandby: primary?.lastHeartbeatReply?.reach.unreached ?? [],
-      ...(pairRecord === undefined ? {} : { pairRecord }),
-      ...(witness === undefined ? {} : { witness }),
+      ...optionalField("pairRecord", pairRecord),
+      ...optionalField("witness", witness),
       ...(cause === undefined ? {} : { problem: this.#describe(cause) }),
     };
   }
@@ -360,7 +361,7 @@ export class PairMember {
         },
       );
     const initialRecord = { id: idFromBytes(this.#input.random.bytes(ID_BYTES)), term: 1, primary, standby, votes: [] };
-    return { ...(pairRecord ?? initialRecord), ...(witness === undefined ? {} : { preferredWitness: witness }) };
+    return { ...(pairRecord ?? initialRecord), ...optionalField("preferredWitness", witness) };
   }
 
   #otherNode(): Node | undefined {

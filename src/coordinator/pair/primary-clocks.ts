@@ -2,7 +2,7 @@
 // comparisons are also saved in a file, because the standby may restart after it has last heard the primary.
 
 import type { Change } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
+import { findCluster, type State } from "../../core/model/world.ts";
 import { type ClockComparison, haveSameOffsets, takeoverClockChanges } from "../../core/plan/clock-jumps.ts";
 import type { PairContext } from "./context.ts";
 
@@ -35,8 +35,7 @@ export class PrimaryClocks {
 
   /** Returns the changes that convert the stored timers from the previous primary's clock to this machine's. */
   async takeoverChanges(state: State): Promise<readonly Change[]> {
-    const [cluster] = state.cluster.values();
-    const saved = cluster?.clock?.bootId === this.#context.clock.bootId() ? [] : await this.#read();
+    const saved = findCluster(state)?.clock?.bootId === this.#context.clock.bootId() ? [] : await this.#read();
     return takeoverClockChanges(state, this.#latest === undefined ? saved : [this.#latest, ...saved]);
   }
 

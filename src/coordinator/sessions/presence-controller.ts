@@ -6,7 +6,7 @@ import { leaseMsOf } from "../../core/facts/sites.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
-import type { Presence, State } from "../../core/model/world.ts";
+import { findCluster, type Presence, type State } from "../../core/model/world.ts";
 import {
   hasFormerLeaseRunOut,
   heartbeatReceived,
@@ -175,7 +175,7 @@ export class PresenceController extends Controller {
       ? "failover is suspended: more than half of the nodes stopped responding at the same time, so the coordinator itself may be cut off. Run davit node ls. If a node is really dead, run davit node confirm-dead NODE"
       : "failover is active again: enough nodes respond";
     log.warn(message);
-    const [cluster] = queue.state.cluster.values();
+    const cluster = findCluster(queue.state);
     if (cluster === undefined) return;
     const event: EventDraft = {
       type: isSuspended ? "cluster.valve_shut" : "cluster.valve_open",

@@ -26,7 +26,7 @@ import {
 } from "../model/service-spec.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import { bindablePorts } from "../model/published-port.ts";
-import { type State, versionKey } from "../model/world.ts";
+import { findCluster, type State, versionKey } from "../model/world.ts";
 import { portFieldsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/copies.ts";
@@ -38,7 +38,7 @@ export function taskSectionKey(taskId: string): string {
 
 /** Builds the section with the node's own settings. */
 export function nodeAssignment(state: State, node: Node): NodeAssignment {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   invariant(cluster !== undefined, "a node exists, but the cluster record is missing");
   return {
     kind: "node",

@@ -6,6 +6,7 @@ import { specOf } from "../facts/current-version.ts";
 import { StackScope } from "../grants/stack-scope.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
+import { byName } from "../model/compare.ts";
 import { DavitError } from "../model/errors.ts";
 import { MAX_STACK_CONFIG_BYTES, type Mount, VOLUME_NAME } from "../model/mounts.ts";
 import { type NamedConfig, namedConfigsOf } from "../model/named-config.ts";
@@ -88,7 +89,7 @@ export function servicesUsingConfig(state: State, config: NamedConfig): readonly
   return [...state.service.values()]
     .filter((service) => specOf(state, service).template.container.mounts.some((mount) => isMountOf(mount, config)))
     .filter((service) => mayUseConfig(state, service, config))
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
+    .sort(byName);
 }
 
 /**
@@ -140,7 +141,7 @@ function checkConfigLimits(state: State, { name, stack, data }: ConfigInput, oth
 
 /** Replaces all named configs of the cluster. */
 export function storeConfigs(state: State, changeSet: ChangeSet, configs: readonly NamedConfig[]): void {
-  const namedConfigs = configs.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const namedConfigs = configs.toSorted(byName);
   changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), namedConfigs } });
 }
 

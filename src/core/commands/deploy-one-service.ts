@@ -11,7 +11,7 @@ import type { Mount } from "../model/mounts.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
 import type { Service, Volume } from "../model/records.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
-import type { State } from "../model/world.ts";
+import { type State, volumeByName } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import { globalVolumeWarnings } from "./checks/check-global-volumes.ts";
 import { checkStartable } from "./checks/check-startable.ts";
@@ -97,7 +97,7 @@ function checkIdentity(state: State, { name, stack }: ServiceSpec, existing: Ser
 }
 
 function findVolume(state: State, name: string): Volume | undefined {
-  return [...state.volume.values()].find((volume) => volume.name === name);
+  return volumeByName(state, name);
 }
 
 /** Throws unless the volume is new, or the existing one has the requested driver. */

@@ -11,7 +11,7 @@ import { DavitError } from "../model/errors.ts";
 import { nodeSupports } from "../model/features.ts";
 import { formatMeshEndpoint, meshEndpointProblem } from "../model/mesh-endpoint.ts";
 import type { EdgeSettings, Node } from "../model/records.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 
 /** Site names are in lower case, because constraints compare values without regard to case. */
 const SITE_NAME = /^[a-z0-9][a-z0-9.-]{0,62}$/;
@@ -58,8 +58,7 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
     throw new DavitError("invalid_input", `${prefix}: it is an edge node`, {
       hint: "choose a node of the main site that has a public address",
     });
-  const [cluster] = state.cluster.values();
-  if (cluster?.encryption === "off")
+  if (findCluster(state)?.encryption === "off")
     throw new DavitError("conflict", `${prefix}: edge nodes need WireGuard, but this cluster has --encryption off`);
   if (!nodeSupports(state, node.id, "edgeNodes"))
     throw new DavitError("conflict", `${prefix}: its agent is too old`, { hint: "run davit upgrade" });

@@ -14,7 +14,7 @@ import {
   MAX_INVITATIONS,
 } from "../model/node-invitation.ts";
 import type { Change, EdgeSettings, Node, SshAddress } from "../model/records.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { type AddedNode, addNode, checkNewNodeName, type HostData } from "./add-node.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command } from "./command.ts";
@@ -123,8 +123,7 @@ function putInvitations(state: State, invitations: readonly NodeInvitation[]): C
 
 /** Returns the change that withdraws a node's invitation, so that a removed device cannot join again with it. */
 export function withdrawInvitationOf(state: State, id: NodeId): readonly Change[] {
-  const [cluster] = state.cluster.values();
-  const { invitations = [] } = cluster ?? {};
+  const { invitations = [] } = findCluster(state) ?? {};
   const others = invitations.filter(({ nodeId }) => nodeId !== id);
   return others.length === invitations.length ? [] : [putInvitations(state, others)];
 }

@@ -4,6 +4,7 @@ import type { NetworkRequest } from "../../contract/networks.ts";
 import { specOf } from "../facts/current-version.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Network } from "../model/records.ts";
+import { findCluster } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import { validateStackName } from "./checks/check-spec.ts";
 import { validateNetworkNames } from "./checks/check-texts.ts";
@@ -28,8 +29,7 @@ export function createNetwork(request: NetworkRequest): Command<Network> {
     };
     if (stack !== undefined) context.authorizeStack?.({ name: stack, services: [], volumes: [], networks: [spec] }, []);
     throwIfInvalid(`create network ${name}`, [...validateStackName(stack), ...validateNetworkNames([spec])]);
-    const [cluster] = state.cluster.values();
-    if (request.needsEncryption === true && cluster?.encryption === "off")
+    if (request.needsEncryption === true && findCluster(state)?.encryption === "off")
       throw new DavitError("not_supported", `cannot create the encrypted network ${name}: the cluster encrypts none`, {
         hint: "remove the option, or use a cluster that was created without --encryption off",
       });

@@ -14,7 +14,7 @@ import {
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
-import { applyChanges, copyState, type State } from "../model/world.ts";
+import { applyChanges, copyState, findCluster, type State } from "../model/world.ts";
 import { requiresManager } from "../facts/constraint.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
@@ -134,8 +134,8 @@ function unmarkDefaultManager(changeSet: ChangeSet, state: State, exceptId: Node
 /** Throws `invalid_input` if the node gets an address that the other nodes cannot send to. */
 function checkMeshHost(state: State, before: Node, after: Unindexed<"node">): void {
   const [previousHost, host = ""] = [before, after].map((node) => node.meshEndpoint?.host ?? node.address.host);
-  const [cluster] = state.cluster.values();
-  const problem = cluster?.encryption === "off" && host !== previousHost ? unencryptedHostProblem(host) : undefined;
+  const problem =
+    findCluster(state)?.encryption === "off" && host !== previousHost ? unencryptedHostProblem(host) : undefined;
   if (problem === undefined) return;
   throw new DavitError("invalid_input", `cannot update ${before.name}: ${problem}`, {
     hint: "give the node's IPv4 address with --endpoint",
@@ -157,7 +157,7 @@ function patchedMeshEndpoint(
 export function confirmDead(input: { readonly ref: string; readonly isConnected: boolean }): Command<Node> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), input.ref);
-    const [cluster] = state.cluster.values();
+    const cluster = findCluster(state);
     const { deadInBackupNodeIds = [] } = cluster ?? {};
     const wasDeadInBackup = deadInBackupNodeIds.includes(node.id);
     if (node.confirmedDeadAtMs !== undefined && !wasDeadInBackup) return unchanged(node);

@@ -7,6 +7,7 @@ import { mainServiceOf } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { nodeSupports } from "../model/features.ts";
 import { isServerlessFunction } from "../model/function.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { Service } from "../model/records.ts";
 import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
@@ -92,7 +93,7 @@ function copyService(
     const record = {
       id,
       name,
-      ...(sourceSpec.stack === undefined ? {} : { stack: sourceSpec.stack }),
+      ...optionalField("stack", sourceSpec.stack),
       createdAtMs: context.nowMs,
       updatedAtMs: context.nowMs,
       mode: spec.mode,
@@ -136,9 +137,9 @@ function oneOffSpec(
   const { resources, placement } = template;
   return {
     name,
-    ...(stack === undefined ? {} : { stack }),
-    ...(links === undefined ? {} : { links }),
-    ...(unpinned === undefined ? {} : { unpinned }),
+    ...optionalField("stack", stack),
+    ...optionalField("links", links),
+    ...optionalField("unpinned", unpinned),
     labels: {},
     mode: { kind: "replicated-job", completions: 1, concurrency: 0 },
     job: { after: [], overlap: "forbid", startingDeadlineMs: 0, timeoutMs: 0, keptRuns: 1 },

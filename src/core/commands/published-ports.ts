@@ -12,7 +12,7 @@ import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/p
 import { DEFAULT_MESH_PORT, type Listener, TUNNEL_PORT } from "../model/records.ts";
 import { type Cidr, contains, parseCidr } from "../model/ip-address.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { bindingOf } from "../place/node-usage.ts";
 import type { CommandContext } from "./command.ts";
 
@@ -130,7 +130,7 @@ function isInAddressPool({ address }: Listener, pool: Cidr | undefined): boolean
 
 /** Warns about ports that are published on an address of a container or a service, where they answer nobody. */
 export function portAddressWarnings(state: State, specs: readonly ServiceSpec[]): readonly string[] {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   if (cluster === undefined) return [];
   const pool = parseCidr(cluster.addressPool);
   return specs.flatMap(({ name, template }) =>

@@ -6,7 +6,7 @@ import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { parseCidr } from "../model/ip-address.ts";
 import { nextServiceAddress } from "../model/subnets.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import type { ChangeSet } from "./change-set.ts";
 
 /**
@@ -24,7 +24,7 @@ export function releaseAddress(changeSet: ChangeSet, { address }: Service): void
 
 /** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */
 export function createAddressAllocator(state: State): () => string {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   const services = [...state.service.values()].filter(({ address }) => address !== undefined);
   const newestService = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);
   const usedAddresses = new Set([

@@ -2,6 +2,7 @@
 
 import { currentVersion } from "../facts/current-version.ts";
 import { isGoodVersion, isRejected, phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
@@ -71,12 +72,12 @@ export function versionRecord(
     spec,
     hash: specHashes(spec, context.hash).hash,
     templateHash: nextTemplateHash(current, spec, imageDigest, context),
-    ...(imageDigest === undefined ? {} : { imageDigest }),
+    ...optionalField("imageDigest", imageDigest),
     createdAtMs: context.nowMs,
     stable: false,
     reason,
-    ...(context.actor === undefined ? {} : { createdBy: context.actor }),
-    ...(context.source === undefined ? {} : { source: context.source }),
+    ...optionalField("createdBy", context.actor),
+    ...optionalField("source", context.source),
   };
 }
 

@@ -8,7 +8,7 @@ import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { NodeCondition } from "../model/node-conditions.ts";
 import type { Change, Cluster, Node, Task } from "../model/records.ts";
-import type { State, World } from "../model/world.ts";
+import { findCluster, type State, type World } from "../model/world.ts";
 
 /**
  * Whether a node is lost: it was removed, was confirmed dead, or has not responded since its lease expired. After a
@@ -107,7 +107,7 @@ export function hasIpv6Endpoint({ meshEndpoint, address }: Node): boolean {
 
 /** Returns the cluster record. */
 export function clusterOf(state: State): Cluster {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   invariant(cluster !== undefined, "an initialised state must have a cluster record");
   return cluster;
 }

@@ -2,6 +2,7 @@
 // Pure.
 
 import type { Certificate, EncryptedCertificate } from "../model/certificate.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { type RequiredCertificate, retryDelayMs } from "./plan-certificates.ts";
@@ -75,9 +76,9 @@ export function recordChallenge(
   const { failures, lastError, briefError } = existingRecord ?? {};
   const record: Certificate = {
     ...recordKeepingCertificate(existingRecord, request),
-    ...(failures === undefined ? {} : { failures }),
-    ...(lastError === undefined ? {} : { lastError }),
-    ...(briefError === undefined ? {} : { briefError }),
+    ...optionalField("failures", failures),
+    ...optionalField("lastError", lastError),
+    ...optionalField("briefError", briefError),
     challenges: [{ token, answer: keyAuthorization }],
   };
   return { changes: [putChange(record)], events: [], result: undefined };

@@ -3,6 +3,7 @@
 
 import { allRoutes } from "../facts/ingress.ts";
 import { type Certificate } from "../model/certificate.ts";
+import { compareText } from "../model/compare.ts";
 import { isPublicName } from "../model/ingress.ts";
 import type { State } from "../model/world.ts";
 
@@ -81,7 +82,7 @@ export function planCertificates(
   const kept = new Set(
     unused
       .filter(isReusable)
-      .sort((a, b) => expiryOf(b) - expiryOf(a) || (a.id < b.id ? -1 : 1))
+      .sort((a, b) => expiryOf(b) - expiryOf(a) || compareText(a.id, b.id))
       .slice(0, MAX_SPARES),
   );
   for (const record of kept) nextCheckAtMs = Math.min(nextCheckAtMs ?? Infinity, expiryOf(record));
@@ -129,5 +130,5 @@ export function retryDelayMs(failures: number): number {
 }
 
 function bySourceThenName(a: RequiredCertificate, b: RequiredCertificate): number {
-  return Number(a.source === "acme") - Number(b.source === "acme") || (a.name < b.name ? -1 : 1);
+  return Number(a.source === "acme") - Number(b.source === "acme") || compareText(a.name, b.name);
 }

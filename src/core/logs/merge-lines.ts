@@ -2,6 +2,7 @@
 // in batches, because awaiting each line would take longer than searching it. A node merges the logs of its containers
 // with this code, and the coordinator merges the responses of the nodes. Pure.
 
+import { compareText } from "../model/compare.ts";
 import type { AttemptLog, LineLimits } from "../protocol/log-calls.ts";
 import { toLogTime } from "./line-filter.ts";
 
@@ -89,7 +90,7 @@ function lastOf<Line>(lines: readonly Line[], count: number): Line[] {
 export async function* mergeByTime<Line extends TimestampedLine>(
   sources: readonly LineSource<Line>[],
 ): AsyncGenerator<readonly Line[]> {
-  const unopenedSources = sources.toSorted((a, b) => compare(b.notBefore, a.notBefore));
+  const unopenedSources = sources.toSorted((a, b) => compareText(b.notBefore, a.notBefore));
   let openSources: OpenSource<Line>[] = [];
   try {
     while (openSources.length > 0 || unopenedSources.length > 0) {
@@ -131,9 +132,5 @@ function takeUpTo<Line extends TimestampedLine>(source: OpenSource<Line>, at: st
 }
 
 function byTime(a: TimestampedLine, b: TimestampedLine): number {
-  return compare(a.at, b.at);
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
+  return compareText(a.at, b.at);
 }

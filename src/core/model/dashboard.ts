@@ -3,7 +3,7 @@
 import { asId, type ServiceId } from "./ids.ts";
 import type { IngressSpec } from "./ingress.ts";
 import type { DashboardSettings } from "./records.ts";
-import type { State } from "./world.ts";
+import { findCluster, type State } from "./world.ts";
 
 export const MAX_INVITATION_LIFETIME_S = 30 * 86_400;
 
@@ -15,8 +15,7 @@ export const DASHBOARD_SERVICE_ID: ServiceId = asId("-dashboard");
 
 /** Returns the settings, or undefined if the dashboard is disabled. */
 export function dashboardOf(state: State): DashboardSettings | undefined {
-  const [cluster] = state.cluster.values();
-  return cluster?.dashboard;
+  return findCluster(state)?.dashboard;
 }
 
 /** Returns the dashboard's route. Nodes ignore its port, because they send the requests to their agent. */

@@ -2,6 +2,7 @@
 // are kept. Symlinks are stored as links and not followed, so no file outside the folder is included. Pure.
 
 import { canonicalJson } from "./canonical.ts";
+import { compareBy } from "./compare.ts";
 import { DavitError } from "./errors.ts";
 
 /** File mode, and numeric owner and group (default: 0). */
@@ -28,7 +29,7 @@ export const MAX_OWNER_ID = 4_294_967_294;
 
 /** Sorts the entries, so that the same folder always has the same encoding. */
 export function encodeFolder(entries: readonly FolderEntry[]): Uint8Array {
-  return new TextEncoder().encode(canonicalJson(entries.toSorted((a, b) => (a.path < b.path ? -1 : 1))));
+  return new TextEncoder().encode(canonicalJson(entries.toSorted(compareBy(({ path }) => path))));
 }
 
 /**
@@ -56,7 +57,7 @@ export function decodeEntries<Contents>(
   }
   if (!Array.isArray(value) || value.length > maxEntries || !value.every(isValid))
     throw new DavitError("invalid_input", "cannot read a folder's files: their format is invalid");
-  const entries = value.toSorted((a, b) => (a.path < b.path ? -1 : 1));
+  const entries = value.toSorted(compareBy((one) => one.path));
   const kinds = new Map(entries.map(({ path, kind }) => [path, kind]));
   const lacksParentDirectory = ({ path }: { readonly path: string }): boolean => {
     const lastSlash = path.lastIndexOf("/");

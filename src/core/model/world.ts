@@ -4,7 +4,7 @@
 
 import type { NodeId } from "./ids.ts";
 import { assertNever } from "./invariant.ts";
-import type { Change, RecordKind, RecordKinds } from "./records.ts";
+import type { Change, Cluster, RecordKind, RecordKinds, Volume } from "./records.ts";
 
 /** All records by kind, then by id. */
 export type State = { readonly [Kind in RecordKind]: ReadonlyMap<string, RecordKinds[Kind]> };
@@ -166,4 +166,14 @@ export function applyChanges(state: MutableState, changes: readonly Change[]): v
 /** Returns the key of a service version's record. */
 export function versionKey(serviceId: string, version: number): string {
   return `${serviceId}/${version}`;
+}
+
+/** Returns undefined until the cluster is initialised. Code that runs only afterwards calls `clusterOf`. */
+export function findCluster(state: Pick<State, "cluster">): Cluster | undefined {
+  return state.cluster.values().next().value;
+}
+
+export function volumeByName(state: Pick<State, "volume">, name: string | undefined): Volume | undefined {
+  for (const volume of state.volume.values()) if (volume.name === name) return volume;
+  return undefined;
 }

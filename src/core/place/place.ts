@@ -8,6 +8,7 @@ import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
+import { compareText } from "../model/compare.ts";
 import type { NodeId } from "../model/ids.ts";
 import { LEASE_MS } from "../model/lease.ts";
 import type { GenericResourceIds, HostPort, Node } from "../model/records.ts";
@@ -229,7 +230,7 @@ export function explainPlacement(
   const eligible = results.filter(({ reason }) => reason === "").sort((a, b) => (isBetter(a.usage, b.usage) ? -1 : 1));
   const ineligible = results
     .filter(({ reason }) => reason !== "")
-    .sort((a, b) => compare(a.usage.node.name, b.usage.node.name));
+    .sort((a, b) => compareText(a.usage.node.name, b.usage.node.name));
   return [...eligible, ...ineligible].map(({ usage, reason, missingLabel }, index) => ({
     node: usage.node,
     isEligible: reason === "",
@@ -255,7 +256,7 @@ function summariseFailures(failures: readonly FilterFailure[], fixedNodeName: st
     counts.set(nodeFailure.singular, entry);
   }
   return [...counts.values()]
-    .sort((a, b) => b.count - a.count || compare(a.failure.singular, b.failure.singular))
+    .sort((a, b) => b.count - a.count || compareText(a.failure.singular, b.failure.singular))
     .map(({ failure, count }) => (count === 1 ? `1 node ${failure.singular}` : `${count} nodes ${failure.plural}`))
     .join("; ");
 }
@@ -340,10 +341,6 @@ export function unavailabilityOf(world: World, node: Node): string | undefined {
 
 function isRecordedAsLost(world: World, node: Node): boolean {
   return world.state.nodeStatus.get(node.id)?.lastSeenAtMs !== undefined;
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 /**

@@ -7,6 +7,7 @@ import { brokenLinksOf } from "../facts/companions.ts";
 import { folderPinsOf, imageTiesOf, isPinOf, writableHostFolders } from "../facts/host-folders.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";
+import { compareText } from "../model/compare.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import { isJobMode, isNodeLocalVolume, type TaskTemplate } from "../model/service-spec.ts";
@@ -34,7 +35,7 @@ export function planRebalance(currentWorld: World, nowMs: number, onlyServiceId?
   const world = withoutTemporaryData(currentWorld);
   const skippedServices: { service: Service; reason: string }[] = [];
   const movableServices: { service: Service; version: ServiceVersion }[] = [];
-  for (const service of [...world.state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
+  for (const service of [...world.state.service.values()].sort((a, b) => compareText(a.name, b.name))) {
     const version = world.state.serviceVersion.get(versionKey(service.id, service.version));
     if (version === undefined || service.mode.kind === "global" || isJobMode(service.mode)) continue;
     if (onlyServiceId !== undefined && service.id !== onlyServiceId) continue;
@@ -107,7 +108,7 @@ function immovableColocatedServiceReason(state: State, { name }: Service): strin
 function activeTasksOf({ state }: World, id: string): readonly Task[] {
   return [...state.task.values()]
     .filter((task) => task.serviceId === id && task.desired === "running" && task.deregistration === undefined)
-    .sort((a, b) => a.slot - b.slot || (a.id < b.id ? -1 : 1));
+    .sort((a, b) => a.slot - b.slot || compareText(a.id, b.id));
 }
 
 /**
@@ -192,7 +193,7 @@ export function singleNodeServices(world: World, nowMs: number): readonly Single
       const tasks = byService.get(id) ?? [];
       return mode.kind === "replicated" && tasks.length > 1 && (moves !== undefined || isOnOneNode(tasks));
     })
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
+    .sort((a, b) => compareText(a.name, b.name));
   if (onOneNode.length === 0) return [];
   const cluster = new ClusterUsage(state, world.routesGeneration > 0);
   return onOneNode.map((service) => ({
@@ -212,7 +213,7 @@ export function separatedServices(world: World, nowMs: number): readonly SingleN
     .filter(({ keepsHostTies }) => keepsHostTies === true);
   const steadyWorld = withoutTemporaryData(world);
   return [...new Set(services)]
-    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .sort((a, b) => compareText(a.name, b.name))
     .map((service) => ({
       service,
       hasRoomElsewhere: activeTasksOf(world, service.id).some((task) =>

@@ -6,7 +6,7 @@ import type { JobRun } from "../model/job.ts";
 import { mapConditions } from "../model/node-conditions.ts";
 import type { Rollout } from "../model/rollout.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 
 /**
  * The smallest difference that counts as a clock jump. Smaller ones come from gradual clock corrections and rounding.
@@ -22,7 +22,7 @@ export type ClockReading = NonNullable<Cluster["clock"]>;
  * future, all are shifted so that the newest equals the current time.
  */
 export function clockJumpChanges(state: State, { bootId, wallMs, bootMs }: ClockReading): readonly Change[] {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   if (cluster === undefined) return [];
   const { clock } = cluster;
   const updatedCluster: Cluster = { ...cluster, clock: { bootId, wallMs, bootMs } };
@@ -55,7 +55,7 @@ export function haveSameOffsets(a: ClockComparison, b: ClockComparison): boolean
  * boot counts. `clockJumpChanges` then handles a jump or a reboot of the standby since that comparison.
  */
 export function takeoverClockChanges(state: State, comparisons: readonly ClockComparison[]): readonly Change[] {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   const comparison = comparisons.find(({ primary }) => primary.bootId === cluster?.clock?.bootId);
   if (cluster?.clock === undefined || comparison === undefined) return [];
   const { primary, own } = comparison;

@@ -2,6 +2,7 @@
 // task or, if none is waiting, for one additional task. Pure.
 
 import { taskName } from "../facts/tasks.ts";
+import { compareText } from "../model/compare.ts";
 import type { NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { Service, Task } from "../model/records.ts";
@@ -37,14 +38,14 @@ export function explainService(world: World, nowMs: number, service: Service): S
 }
 
 function bySlot(a: Task, b: Task): number {
-  return a.slot - b.slot || a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1);
+  return a.slot - b.slot || a.createdAtMs - b.createdAtMs || compareText(a.id, b.id);
 }
 
 function groupByReason({ state }: World, waitingTasks: readonly Task[]): ServiceExplanation["waiting"] {
   const byReason = Map.groupBy(waitingTasks.toSorted(bySlot), (task) => task.waitReason ?? "");
   return [...byReason]
     .map(([reason, tasks]) => ({ reason, tasks: tasks.map((task) => taskName(task, state)) }))
-    .sort((a, b) => b.tasks.length - a.tasks.length || (a.reason < b.reason ? -1 : 1));
+    .sort((a, b) => b.tasks.length - a.tasks.length || compareText(a.reason, b.reason));
 }
 
 function explainNodes(
@@ -64,6 +65,6 @@ function explainNodes(
   if (!isGlobal) return explainFor(checkedTask?.boundNodeId);
   // A global service has one slot per node, so each node is checked for its own slot.
   return [...world.state.node.values()]
-    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .sort((a, b) => compareText(a.name, b.name))
     .flatMap((node) => explainFor(node.id).filter((explanation) => explanation.node.id === node.id));
 }

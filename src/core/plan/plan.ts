@@ -3,6 +3,7 @@
 // services and their slots (replicas) are processed in a fixed order and IDs break ties. Pure.
 
 import { runsBothVersions } from "../facts/rollouts.ts";
+import { compareText } from "../model/compare.ts";
 import { isServerlessFunction } from "../model/function.ts";
 import { asId, type IdSource, type NodeId, type ServiceId } from "../model/ids.ts";
 import type { NextRunTime } from "../model/job.ts";
@@ -143,7 +144,7 @@ function groupTasks(world: World, isSkipped: (id: string) => boolean): ReadonlyM
     else if (isSkipped(serviceId)) skippedIds.add(serviceId);
     else groups.set(serviceId, [task]);
   }
-  for (const group of groups.values()) group.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1));
+  for (const group of groups.values()) group.sort((a, b) => a.createdAtMs - b.createdAtMs || compareText(a.id, b.id));
   return groups;
 }
 
@@ -158,7 +159,7 @@ function serviceIdsToPlan(
   const existingIds = [...world.state.service.values()]
     .filter(({ id }) => !isSkipped(id))
     .map((service) => ({ service, priority: priorityOf(world, service) }))
-    .sort((a, b) => b.priority - a.priority || (a.service.name < b.service.name ? -1 : 1))
+    .sort((a, b) => b.priority - a.priority || compareText(a.service.name, b.service.name))
     .map(({ service }) => service.id as string);
   const idsWithRecords = new Set<string>(tasksByService.keys());
   for (const version of world.state.serviceVersion.values()) idsWithRecords.add(version.serviceId);

@@ -7,6 +7,7 @@ import type { TaskView } from "../../contract/tasks.ts";
 import { hasLegacyAdoptionReason } from "../facts/legacy-texts.ts";
 import { isImageFailure } from "../facts/tasks.ts";
 import type { JobRun } from "../model/job.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { deployAgainRemedy } from "./restore.ts";
@@ -52,7 +53,7 @@ export function serviceWarnings(
       summary: "was rolled back after a failed update",
       reason: previousImage === undefined ? changeReason : `${changeReason} (image ${previousImage})`,
       remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${name} --task ${failedTaskId.slice(0, 12)}`}, then deploy a corrected version.`,
-      ...(failedTaskId === undefined ? {} : { taskId: failedTaskId }),
+      ...optionalField("taskId", failedTaskId),
     });
   if (version.isRebuiltFromTasks === true || hasLegacyAdoptionReason(version))
     warnings.push({
@@ -119,9 +120,9 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
           ? asSentence(hint)
           : `Give a node the label ${label} (davit node label NODE ${label}), or deploy the service without this constraint.`,
       cause,
-      ...(taskId === undefined ? {} : { taskId }),
-      ...(isCrashLoop === undefined ? {} : { isCrashLoop }),
-      ...(hasFailedUpdate === undefined ? {} : { hasFailedUpdate }),
+      ...optionalField("taskId", taskId),
+      ...optionalField("isCrashLoop", isCrashLoop),
+      ...optionalField("hasFailedUpdate", hasFailedUpdate),
     }),
   ];
 }

@@ -7,7 +7,7 @@ import type { TrustedProxies } from "../model/ingress.ts";
 import { type Cidr, overlaps, parseCidr, renderCidr, withBrackets } from "../model/ip-address.ts";
 import type { MeshEndpoint } from "../model/mesh-endpoint.ts";
 import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { chooseRelay, onlyGatewaysOf } from "./choose-relay.ts";
 
 export const MESH_SECTION_KEY = "mesh";
@@ -19,7 +19,7 @@ export function networkSectionKey(name: string): string {
 
 /** Returns the settings of the mesh between nodes, or undefined if there is no cluster yet. */
 export function buildMeshSection(state: State): MeshRoutes | undefined {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   if (cluster === undefined) return undefined;
   const pool = parseCidr(cluster.addressPool);
   const nodes = [...state.node.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
@@ -49,7 +49,7 @@ function exceptNodes(trusted: TrustedProxies, nodes: readonly Node[]): TrustedPr
 
 /** Returns one node's entry in the mesh section, or undefined if there is no cluster yet. */
 export function meshNodeOf(state: State, node: Node): MeshNode | undefined {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   return cluster === undefined ? undefined : meshNode(state, cluster, parseCidr(cluster.addressPool), node);
 }
 

@@ -6,6 +6,7 @@ import { own } from "../grants/container-rules.ts";
 import { findMissingGrants } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
 import { confinedPatternsOf, hasConfinedWriter } from "../facts/confined-stacks.ts";
+import { compareText } from "../model/compare.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/published-port.ts";
@@ -101,7 +102,7 @@ function networksOf(versions: readonly ServiceVersion[]): readonly NetworkAttach
       aliases.set(network, new Set([...(aliases.get(network) ?? []), ...names]));
   return [...aliases]
     .map(([network, names]) => ({ network, aliases: [...names].sort() }))
-    .sort((a, b) => (a.network < b.network ? -1 : 1));
+    .sort((a, b) => compareText(a.network, b.network));
 }
 
 /**
@@ -199,5 +200,5 @@ function shortNameOf({ name, stack }: ServiceSpec): string {
 }
 
 function bySlot(a: Task, b: Task): number {
-  return a.slot - b.slot || (a.id < b.id ? -1 : 1);
+  return a.slot - b.slot || compareText(a.id, b.id);
 }

@@ -2,6 +2,7 @@
 
 import type { UsageMetrics, UsageView } from "../../contract/usage.ts";
 import { taskName } from "../facts/tasks.ts";
+import { byName } from "../model/compare.ts";
 import type { Node } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import type { Counters, UsageReading } from "../model/usage-counters.ts";
@@ -83,8 +84,4 @@ function serviceUsage(state: State, pairs: readonly ReadingPair[], tasks: UsageV
       ...sumMetrics([...taskMetrics, ...requestMetrics, ...replicas]),
     };
   });
-}
-
-function byName(a: { readonly name: string }, b: { readonly name: string }): number {
-  return a.name < b.name ? -1 : 1;
 }

@@ -3,6 +3,7 @@
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import type { DavitError } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
 import { fingerprintOfKeyLine } from "../host-keys.ts";
@@ -61,7 +62,7 @@ export async function openRootShell(connection: Connection, sudoPassword: string
   const options = {
     // Without root access, "is-root" makes the shell run commands as the login user, without sudo.
     rootAccess: root.access ?? "is-root",
-    ...(sudoPassword === undefined ? {} : { sudoPassword }),
+    ...optionalField("sudoPassword", sudoPassword),
   } as const;
   return {
     shell: new SshHostShell(connection, options),
@@ -74,8 +75,8 @@ function buildHops(access: UserSshLogin, previousConnection: Connection | undefi
   const { identities, agentSocket, identitiesOnly } = access;
   const credentials = {
     identities,
-    ...(agentSocket === undefined ? {} : { agentSocket }),
-    ...(identitiesOnly === undefined ? {} : { identitiesOnly }),
+    ...optionalField("agentSocket", agentSocket),
+    ...optionalField("identitiesOnly", identitiesOnly),
   };
   const previousHops =
     previousConnection === undefined ? [] : [...previousConnection.jumpConnections, previousConnection];

@@ -4,6 +4,7 @@
 // unsupported directive would affect the result, an error with its line number is thrown.
 
 import { DavitError } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { matchesPatterns } from "./patterns.ts";
 
 export type ConfigLine = {
@@ -194,13 +195,13 @@ class SettingsCollector {
       identityFiles: this.#identityFiles,
       identitiesOnly: firstValue("identitiesonly")?.toLowerCase() === "yes",
       ...(firstValue("hostname") === undefined ? {} : { hostName: this.#hostName() }),
-      ...(hostKeyAlias === undefined ? {} : { hostKeyAlias }),
-      ...(user === undefined ? {} : { user }),
+      ...optionalField("hostKeyAlias", hostKeyAlias),
+      ...optionalField("user", user),
       ...(port === undefined ? {} : { port: Number(port) }),
-      ...(identityAgent === undefined ? {} : { identityAgent }),
-      ...(proxyJump === undefined ? {} : { proxyJump }),
-      ...(userKnownHostsFiles === undefined ? {} : { userKnownHostsFiles }),
-      ...(globalKnownHostsFiles === undefined ? {} : { globalKnownHostsFiles }),
+      ...optionalField("identityAgent", identityAgent),
+      ...optionalField("proxyJump", proxyJump),
+      ...optionalField("userKnownHostsFiles", userKnownHostsFiles),
+      ...optionalField("globalKnownHostsFiles", globalKnownHostsFiles),
     };
   }
 }
@@ -231,6 +232,6 @@ function configError(line: ConfigLine | undefined, message: string, hint?: strin
   return new DavitError(
     hint === undefined ? "invalid_input" : "not_supported",
     `cannot read the SSH configuration: ${location}${message}`,
-    hint === undefined ? {} : { hint },
+    optionalField("hint", hint),
   );
 }

@@ -6,6 +6,7 @@ import { existsSync, globSync, readFileSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { SshAddress } from "../../core/model/records.ts";
 import type { SshTarget } from "../target.ts";
 import { aliasLinesFor, knownHostLinesFor } from "./known-hosts.ts";
@@ -69,7 +70,7 @@ export function parseTarget(text: string): {
     (port === undefined || (port > 0 && port < 65_536));
   if (!isValid)
     throw new DavitError("invalid_input", `${JSON.stringify(text)} is not a valid host: write [user@]host[:port]`);
-  return { host, ...(user === undefined ? {} : { user }), ...(port === undefined ? {} : { port }) };
+  return { host, ...optionalField("user", user), ...optionalField("port", port) };
 }
 
 /** The target or a jump host, with its settings. */
@@ -94,7 +95,7 @@ export function resolveTarget(text: string, options: ResolveOptions): ResolvedTa
     knownHosts: [...new Set([...jumpHosts, resolvedHost].flatMap(knownHostsOf))],
     skippedKeyMessages: keys.skipMessages,
     lockedKeys: keys.locked,
-    ...(agentSocket === undefined ? {} : { agentSocket }),
+    ...optionalField("agentSocket", agentSocket),
   };
 }
 
@@ -162,7 +163,7 @@ class HostResolver {
 
   resolveHost(parsed: ParsedTarget): ResolvedHost {
     const localUser = userInfo().username;
-    const matchCriteria = { host: parsed.host, localUser, ...(parsed.user === undefined ? {} : { user: parsed.user }) };
+    const matchCriteria = { host: parsed.host, localUser, ...optionalField("user", parsed.user) };
     const settings = settingsFor(matchCriteria, this.#lines, (pattern, includingFile) =>
       this.#readIncludes(pattern, includingFile),
     );

@@ -3,6 +3,7 @@
 
 import { request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
+import { optionalField } from "../../../src/core/model/optional-field.ts";
 import { EngineError, type ExecRequest, type ExecSession } from "../../../src/ports/container-engine.ts";
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";
@@ -91,9 +92,9 @@ function createExecBody(request: ExecRequest): Record<string, unknown> {
     AttachStderr: true,
     Tty: request.tty,
     Cmd: request.argv,
-    ...(request.user === undefined ? {} : { User: request.user }),
-    ...(request.workingDir === undefined ? {} : { WorkingDir: request.workingDir }),
-    ...(request.privileged === undefined ? {} : { Privileged: request.privileged }),
+    ...optionalField("User", request.user),
+    ...optionalField("WorkingDir", request.workingDir),
+    ...optionalField("Privileged", request.privileged),
     ...(request.env === undefined
       ? {}
       : { Env: Object.entries(request.env).map(([name, value]) => `${name}=${value}`) }),

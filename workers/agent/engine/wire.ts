@@ -3,6 +3,7 @@
 
 import { parsePort } from "../../../src/core/facts/ports.ts";
 import { posix } from "node:path";
+import { optionalField } from "../../../src/core/model/optional-field.ts";
 import type {
   ContainerState,
   EngineContainer,
@@ -164,9 +165,9 @@ export function readContainer(json: ContainerInspectJson): EngineContainer {
       .filter(({ protocol }) => protocol === "tcp")
       .map(({ published }) => published),
     ...(pid > 0 ? { pid } : {}),
-    ...(startedAtMs === undefined ? {} : { startedAtMs }),
-    ...(finishedAtMs === undefined ? {} : { finishedAtMs }),
-    ...(health === undefined ? {} : { engineHealth: health }),
+    ...optionalField("startedAtMs", startedAtMs),
+    ...optionalField("finishedAtMs", finishedAtMs),
+    ...optionalField("engineHealth", health),
     ...(networkNamespacePath === "" ? {} : { networkNamespacePath }),
   };
 }
@@ -191,7 +192,7 @@ export function readImage(json: ImageJson): EngineImage {
   const { Test: test, Interval = 0, StartInterval = 0 } = json.Config?.Healthcheck ?? {};
   return {
     id: json.Id,
-    ...(digest === undefined ? {} : { digest }),
+    ...optionalField("digest", digest),
     repoDigests: json.RepoDigests ?? [],
     volumes: Object.keys(json.Config?.Volumes ?? {}).map((path) => posix.resolve("/", path)),
     labelNames: Object.keys(json.Config?.Labels ?? {}),

@@ -1,6 +1,7 @@
 // Builds the network view, the input of the network controllers, from the node's task assignments and its routes (the
 // network configuration from the coordinator). Pure.
 
+import { byName, compareBy } from "../../../src/core/model/compare.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -63,12 +64,12 @@ export function networkView(
   return {
     node,
     mesh,
-    services: services.sort((a, b) => (a.serviceId < b.serviceId ? -1 : 1)),
-    networks: networks.sort((a, b) => (a.name < b.name ? -1 : 1)),
-    ingress: ingress.sort((a, b) => (a.serviceId < b.serviceId ? -1 : 1)),
-    certificates: certificates.sort((a, b) => (a.name < b.name ? -1 : 1)),
+    services: services.sort(compareBy(({ serviceId }) => serviceId)),
+    networks: networks.sort(byName),
+    ingress: ingress.sort(compareBy(({ serviceId }) => serviceId)),
+    certificates: certificates.sort(byName),
     challenges,
-    tasks: [...tasks.values()].sort((a, b) => (a.taskId < b.taskId ? -1 : 1)),
+    tasks: [...tasks.values()].sort(compareBy(({ taskId }) => taskId)),
   };
 }
 

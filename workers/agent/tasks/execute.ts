@@ -5,6 +5,7 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { LoginsAssignment } from "../../../src/core/model/assignments.ts";
+import { optionalField } from "../../../src/core/model/optional-field.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
   type ContainerEngine,
@@ -138,7 +139,7 @@ async function runBridgeOperation(
       if (network === undefined) return { ok: true, bridge: { kind: "missing" } };
       const { subnet, members, options } = network;
       const mismatch = findBridgeMismatch(options, await containerNetwork.bridgeOptions(BRIDGE));
-      const mismatchField = mismatch === undefined ? {} : { mismatch };
+      const mismatchField = optionalField("mismatch", mismatch);
       return {
         ok: true,
         bridge: { kind: "present", subnet, containerCount: members.length, ...mismatchField, atMs: clock.nowMs() },
@@ -251,12 +252,12 @@ async function runContainerOperation(
 async function inspectImage(context: ExecuteContext, reference: string, pulledAtMs?: number): Promise<ImageInspection> {
   const image = await context.engine.inspectImage(reference);
   if (image === undefined) return { kind: "missing" };
-  const digest = image.digest === undefined ? {} : { digest: image.digest };
+  const digest = optionalField("digest", image.digest);
   return {
     kind: "present",
     hasHealthCheck: image.hasHealthCheck,
     ...digest,
-    ...(pulledAtMs === undefined ? {} : { pulledAtMs }),
+    ...optionalField("pulledAtMs", pulledAtMs),
   };
 }
 

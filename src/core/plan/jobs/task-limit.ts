@@ -5,7 +5,7 @@ import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
 import { countedServices, networkRulesOf, reservationsOf, selectorOf } from "../../facts/stack-size.ts";
 import type { ServiceId } from "../../model/ids.ts";
 import { formatAmount, limitOf, LIMITS } from "../../model/limits.ts";
-import type { State } from "../../model/world.ts";
+import { findCluster, type State } from "../../model/world.ts";
 
 /**
  * Returns the limit that would be exceeded if each job in `starting` got one more run, such as "2500 tasks". The limit
@@ -18,7 +18,6 @@ export function exceededTaskLimit(
 ): string | undefined {
   const active = [...state.run.values()].flatMap((run) => (run.state === "running" ? run.serviceId : []));
   const runs = Map.groupBy([...active, ...starting], (id) => id);
-  const [cluster] = state.cluster.values();
   for (const scope of new Set([stack, ...confinedPatternsOf(state, stack)])) {
     const isSelected = selectorOf(scope);
     const services = countedServices(state, isSelected).map(({ serviceId, spec, tasks }) => ({
@@ -31,7 +30,7 @@ export function exceededTaskLimit(
       ...reservationsOf(services),
     };
     for (const name of ["tasks", "rules", "cpus", "memory"] as const) {
-      const limit = limitOf(cluster?.limits ?? [], name, scope);
+      const limit = limitOf(findCluster(state)?.limits ?? [], name, scope);
       if (amounts[name] > limit) return `${formatAmount(name, limit)} ${LIMITS[name].noun}`;
     }
   }

@@ -4,6 +4,7 @@
 
 import { isMissedLink, MTU_BETWEEN_SITES, pathBetween } from "../../../../src/core/mesh/paths.ts";
 import { isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
+import { optionalField } from "../../../../src/core/model/optional-field.ts";
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
@@ -76,11 +77,11 @@ export async function measurePeer(
     ...(path.kind === "site" ? {} : { betweenSites: relay === undefined ? {} : { relay: relay.name } }),
     encryption: mesh.encryption,
     hasKey: peer.meshKey !== undefined,
-    ...(handshakeAgoS === undefined ? {} : { handshakeAgoS }),
-    ...(isHostReachable === undefined ? {} : { hostAnswers: isHostReachable }),
-    small: { sent: SMALL_PACKET_COUNT, back: sortedTimes.length, ...(medianMs === undefined ? {} : { medianMs }) },
+    ...optionalField("handshakeAgoS", handshakeAgoS),
+    ...optionalField("hostAnswers", isHostReachable),
+    small: { sent: SMALL_PACKET_COUNT, back: sortedTimes.length, ...optionalField("medianMs", medianMs) },
     full: { sent: LARGE_PACKET_COUNT, back: largeEchoes.roundTripsMs.length, bytes: mtuBytes },
-    ...(bitsPerSecond === undefined ? {} : { bitsPerSecond }),
+    ...optionalField("bitsPerSecond", bitsPerSecond),
   };
 }
 

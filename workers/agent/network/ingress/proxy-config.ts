@@ -1,6 +1,7 @@
 // Derives the ingress proxy's desired configuration from the node's network view: one route per host and path, with the
 // servers that accept new requests. Pure.
 
+import { compareBy, compareText } from "../../../../src/core/model/compare.ts";
 import {
   certificateName,
   type IngressSpec,
@@ -97,11 +98,11 @@ export function proxyConfig(
         serviceName: name,
         spec: sleepsLightly ? { ...spec, sleepsLightly } : spec,
         isInMaintenance: maintenance,
-        servers: withReducedWeights(servers).sort((a, b) => (a.address < b.address ? -1 : 1)),
+        servers: withReducedWeights(servers).sort(compareBy((one) => one.address)),
       });
     }
   }
-  const sorted = [...routes.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+  const sorted = [...routes.values()].sort(compareBy((one) => one.key));
   return {
     routes: sorted,
     certificates: certificatesFor(sorted, view.certificates),
@@ -139,14 +140,12 @@ function certificatesFor(
     const name = certificateName(spec);
     if (name !== undefined) hosts.set(name, (hosts.get(name) ?? new Set()).add(spec.host));
   }
-  return [...hosts]
-    .toSorted(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, certificateHosts]) => {
-      const pem = certificates.find((certificate) => certificate.name === name)?.pem;
-      return { name, hosts: [...certificateHosts].sort(), ...(pem === undefined ? {} : { pem }) };
-    });
+  return [...hosts].toSorted(compareBy(([key]) => key)).map(([name, certificateHosts]) => {
+    const pem = certificates.find((certificate) => certificate.name === name)?.pem;
+    return { name, hosts: [...certificateHosts].sort(), ...(pem === undefined ? {} : { pem }) };
+  });
 }
 
 function byId(a: { readonly serviceId: string }, b: { readonly serviceId: string }): number {
-  return a.serviceId < b.serviceId ? -1 : 1;
+  return compareText(a.serviceId, b.serviceId);
 }

@@ -1,6 +1,7 @@
 // Renders the HAProxy configuration of one backend from its route's options. The rendered text identifies the backend.
 // If no running backend has the text that a route needs, the proxy is reloaded with a new backend. Pure.
 
+import { compareBy } from "../../../../src/core/model/compare.ts";
 import {
   DEFAULT_RESPONSE_TIMEOUT_MS,
   DEFAULT_TUNNEL_TIMEOUT_MS,
@@ -79,7 +80,7 @@ export function renderBackendBody(input: BackendInput, hash: (text: string) => s
     `timeout server ${toInteger(options.responseTimeoutMs ?? DEFAULT_RESPONSE_TIMEOUT_MS)}ms`,
     `timeout tunnel ${toInteger(options.tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`,
     ...Object.entries(options.errorPages ?? {})
-      .toSorted(([a], [b]) => (a < b ? -1 : 1))
+      .toSorted(compareBy(([key]) => key))
       .map(([status, page]) => `http-error status ${status} content-type text/html string ${quoteWord(page)}`),
     `default-server weight 1 ${options.protocol === "h2c" ? "proto h2 " : ""}${serverOptions(options)}`,
   ];
@@ -209,7 +210,7 @@ function renderRewrites({ options, path }: BackendInput): readonly string[] {
 
 function renderHeaderRules(directive: string, values: Readonly<Record<string, string>> | undefined): readonly string[] {
   return Object.entries(values ?? {})
-    .toSorted(([a], [b]) => (a < b ? -1 : 1))
+    .toSorted(compareBy(([key]) => key))
     .map(([name, value]) =>
       value === "" ? `${directive} del-header ${name}` : `${directive} set-header ${name} ${quoteLogFormat(value)}`,
     );
