@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { checkForeignBackups } from "../../src/core/commands/volumes/backup-ownership.ts";
+import { checkForeignBackups } from "../../src/core/backups/ownership.ts";
 import { textFilter } from "../../src/core/confinement/hidden-texts.ts";
 import { serviceRule } from "../../src/core/grants/spec-rules.ts";
 import { StackScope } from "../../src/core/grants/stack-scope.ts";

@@ -56,6 +56,7 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
 export const CORE_LAYERS: readonly (readonly string[])[] = [
   ["model"],
   ["facts"],
+  ["backups"],
   ["grants", "ingress", "lease", "mesh", "pair", "usage"],
   ["protocol"],
   ["logs", "place"],

@@ -5,16 +5,16 @@ import type * as contract from "../../contract/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
-import { missingBackupCause } from "../../core/commands/volumes/backup-presence.ts";
+import { missingBackupCause } from "../../core/backups/presence.ts";
 import { failureRemedy, obstacleRemedy, warningRemedy } from "../../core/commands/volumes/backup-remedies.ts";
 import { lacksRecoveryPassword } from "../../core/commands/volumes/backup-secrets.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
 import { describeBackupFailure } from "../../core/commands/volumes/earlier-backups-advice.ts";
-import { hasSameOriginAsLastBackup } from "../../core/commands/volumes/kept-backups.ts";
+import { hasSameOriginAsLastBackup } from "../../core/backups/kept-backups.ts";
 import { repositoryCheckFailure } from "../../core/commands/volumes/repository-checks.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { hasProtectedBackups } from "../../core/commands/volumes/protected-backups.ts";
+import { hasProtectedBackups } from "../../core/backups/holds.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
   backUpVolume,
@@ -25,7 +25,7 @@ import {
   restoreVolume,
   verifyBackup,
 } from "../../core/commands/volumes/volume-backups.ts";
-import { backupSettingsErrors } from "../../core/facts/backup-settings-errors.ts";
+import { backupSettingsErrors } from "../../core/backups/settings-errors.ts";
 import {
   backupFailureCauseOf,
   isRepositoryMissing,
@@ -35,7 +35,7 @@ import {
   newerBackupWarning,
   backupRecordOf,
   repositoryOf,
-} from "../../core/facts/volume-backups.ts";
+} from "../../core/backups/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";

@@ -12,7 +12,7 @@ import {
   indicatesRepositoryDamage,
   isRepositoryMissing,
   missingRepositoryHint,
-} from "../../core/facts/volume-backups.ts";
+} from "../../core/backups/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";

@@ -2,13 +2,17 @@
 // backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
-import { foreignSnapshotWarning, newestForeignSnapshot, seenSnapshotIds } from "../../core/facts/foreign-snapshots.ts";
+import {
+  foreignSnapshotWarning,
+  newestForeignSnapshot,
+  seenSnapshotIds,
+} from "../../core/backups/foreign-snapshots.ts";
 import {
   largerSnapshotWarning,
   lastReviewedId,
   newestSnapshotToProtect,
   snapshotsSince,
-} from "../../core/facts/unrecorded-snapshots.ts";
+} from "../../core/backups/unrecorded-snapshots.ts";
 import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
@@ -17,7 +21,7 @@ import {
   isWrongPassword,
   NO_REPOSITORY_PATTERN,
   WRONG_PASSWORD_ADVICE,
-} from "../../core/facts/volume-backups.ts";
+} from "../../core/backups/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";

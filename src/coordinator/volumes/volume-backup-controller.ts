@@ -6,13 +6,8 @@ import { recoveryPassword } from "../../auth/recovery-key.ts";
 import { volumesUsingSecret } from "../../core/commands/secret-users.ts";
 import { dataNodesOf, nodesWith, pinOf } from "../../core/facts/copies.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
-import { claimRepository, checkForeignBackups } from "../../core/commands/volumes/backup-ownership.ts";
-import {
-  isLossReported,
-  isListingDue,
-  type ListingAttempt,
-  recordListing,
-} from "../../core/commands/volumes/backup-presence.ts";
+import { checkForeignBackups } from "../../core/backups/ownership.ts";
+import { isLossReported, isListingDue, type ListingAttempt } from "../../core/backups/presence.ts";
 import {
   repositoryAccess,
   backupSecrets,
@@ -39,10 +34,11 @@ import {
   hasSameOriginAsLastBackup,
   keptBackupsNote,
   keptAfterBackup,
-} from "../../core/commands/volumes/kept-backups.ts";
+} from "../../core/backups/kept-backups.ts";
 import {
   isRepositoryCheckDue,
   listingFailure,
+  recordListing,
   recordRepositoryCheck,
   repositoryCheckKey,
 } from "../../core/commands/volumes/repository-checks.ts";
@@ -56,8 +52,8 @@ import {
   backupRecordOf,
   repositoryOf,
   ownsRepository,
-} from "../../core/facts/volume-backups.ts";
-import { sftpNodeOf } from "../../core/facts/repository-nodes.ts";
+} from "../../core/backups/volume-backups.ts";
+import { sftpNodeOf } from "../../core/backups/repository-nodes.ts";
 import { nodesAroundTasks, nodeName } from "../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
@@ -78,6 +74,7 @@ import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { BackupTarget } from "./repository-client.ts";
 import type { ResticClient } from "./restic-client.ts";
 import {
+  claimRepository,
   recordRestoreStaged,
   recordBackup,
   recordRunFailure,

@@ -6,7 +6,7 @@ import { confinedPatternsOf, mayBeTokenVersion } from "../facts/confined-stacks.
 import { templateMounts } from "../facts/per-replica-volumes.ts";
 import { runsBothVersions } from "../facts/rollouts.ts";
 import { hasTerminated } from "../facts/tasks.ts";
-import { backupRecordOf, repositoryOf, ownsRepository } from "../facts/volume-backups.ts";
+import { backupRecordOf, repositoryOf, ownsRepository } from "../backups/volume-backups.ts";
 import { countsInOldTasks, grantOf, isGranted } from "../model/grants.ts";
 import { VOLUME_NAME } from "../model/mounts.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";

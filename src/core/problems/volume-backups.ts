@@ -11,7 +11,7 @@ import {
   isUnresolvedFailure,
   indicatesRepositoryDamage,
   isRepositoryMissing,
-} from "../facts/volume-backups.ts";
+} from "../backups/volume-backups.ts";
 import type { AgeMsOf } from "../volumes/data-advice.ts";
 import type { ProblemDetails } from "./problem.ts";
 

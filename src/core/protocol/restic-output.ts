@@ -1,6 +1,6 @@
 // Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
 
-import { indicatesRepositoryDamage } from "../facts/volume-backups.ts";
+import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
 import type { Snapshot } from "../model/volume-backup.ts";
 import { BEFORE_SKIPPED_TAG, INCOMPLETE_TAG, VOLUME_ID_PATTERN_PREFIX } from "./backup-calls.ts";
 

@@ -1,7 +1,7 @@
 // Updates a volume's pin from the inventories (volume lists) that nodes report: first which copy is current, or that
 // davit cannot tell, and then what is known about each copy. Pure.
 
-import { updateLastBackupOrigin } from "../commands/volumes/kept-backups.ts";
+import { updateLastBackupOrigin } from "../backups/kept-backups.ts";
 import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf, nodeName } from "../facts/nodes.ts";

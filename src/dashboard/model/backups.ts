@@ -2,7 +2,7 @@
 
 import type { EventView } from "../../contract/system.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { isUnresolvedFailure } from "../../core/facts/volume-backups.ts";
+import { isUnresolvedFailure } from "../../core/backups/volume-backups.ts";
 import type { Status, Tone } from "./status.ts";
 
 export type OperationSummary = {

@@ -1,7 +1,7 @@
 // Tests that an admin is not advised to restore backups that may be another stack's into a confined token's volume.
 
 import { expect, test } from "vitest";
-import { checkForeignBackups } from "../../../src/core/commands/volumes/backup-ownership.ts";
+import { checkForeignBackups } from "../../../src/core/backups/ownership.ts";
 import { unclaimedVolume } from "../../../src/core/commands/volumes/backup-sources.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Snapshot } from "../../../src/core/model/volume-backup.ts";

@@ -1,7 +1,7 @@
 // Tests through the API that a confined token cannot reach another stack's objects or leftovers by their names.
 
 import { describe, expect, test } from "vitest";
-import { checkForeignBackups } from "../../../src/core/commands/volumes/backup-ownership.ts";
+import { checkForeignBackups } from "../../../src/core/backups/ownership.ts";
 import type { Snapshot } from "../../../src/core/model/volume-backup.ts";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
 import { unclaimedVolume } from "../../../src/core/commands/volumes/backup-sources.ts";

@@ -13,7 +13,7 @@ import { ensureDefaultPassword } from "../../../src/core/commands/volumes/backup
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { createToken } from "../../../src/core/commands/tokens.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { hasProtectedBackups } from "../../../src/core/commands/volumes/protected-backups.ts";
+import { hasProtectedBackups } from "../../../src/core/backups/holds.ts";
 import { backUpVolume, cancelRestore, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { completeTransfer, cancelTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";

@@ -15,11 +15,11 @@ import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { unchanged } from "../../../src/core/commands/command.ts";
-import { hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
+import { hasSameOriginAsLastBackup } from "../../../src/core/backups/kept-backups.ts";
 import { awaitVolumesOf } from "../../../src/core/commands/volumes/node-data.ts";
 import { ownedStagingNames } from "../../../src/core/facts/staging-volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.ts";
+import { emptyVolumeErrorMessage } from "../../../src/core/backups/volume-backups.ts";
 import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";

@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
 import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
-import { dataOriginOf, hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
+import { dataOriginOf, hasSameOriginAsLastBackup } from "../../../src/core/backups/kept-backups.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { State, World } from "../../../src/core/model/world.ts";

@@ -10,7 +10,7 @@ import { volumeView } from "../../../src/api/volumes/volume-views.ts";
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { nextReplicaAction } from "../../../src/core/commands/volumes/volume-replicas.ts";
 import { nextTransferAction } from "../../../src/core/commands/volumes/transfer-stages.ts";
-import { backupRecordOf } from "../../../src/core/facts/volume-backups.ts";
+import { backupRecordOf } from "../../../src/core/backups/volume-backups.ts";
 import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";
 import { asId, type VolumeId } from "../../../src/core/model/ids.ts";
 import { copyState, type World } from "../../../src/core/model/world.ts";

@@ -9,7 +9,7 @@ import type {
   ResticResult,
   SnapshotRequest,
 } from "../../../core/protocol/backup-calls.ts";
-import { describeFileError, hasVanished, parseFileError } from "../../../core/protocol/restic-errors.ts";
+import { describeFileError, hasVanished, parseFileError } from "../../../core/backups/restic-errors.ts";
 import { formatTruncatedList, parseBackupSummary, parseSnapshots } from "../../../core/protocol/restic-output.ts";
 import { readAsText } from "../../../images/streams.ts";
 import { discardOutput, type HostStream } from "../../agent-client/host-stream.ts";

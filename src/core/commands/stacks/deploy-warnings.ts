@@ -1,7 +1,7 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
 import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
-import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
+import { backupSettingsErrors } from "../../backups/settings-errors.ts";
 import { declaredVolumeName, nonTemplateVolumes } from "../../facts/per-replica-volumes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
 import { nodesWith, tiedNodesOf } from "../../facts/copies.ts";

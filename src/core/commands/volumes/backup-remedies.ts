@@ -2,14 +2,14 @@
 // right, it is the command that deletes nothing. Each function returns undefined if it is enough to remove the cause and
 // repeat the backup. Pure.
 
-import { missingBackupSecrets } from "../../facts/backup-settings-errors.ts";
+import { missingBackupSecrets } from "../../backups/settings-errors.ts";
 import {
   addRepositoryNodeRemedy,
   backupFailureCauseOf,
   backupRecordOf,
   repositoryOf,
   ownsRepository,
-} from "../../facts/volume-backups.ts";
+} from "../../backups/volume-backups.ts";
 import { parseRepository } from "../../model/backup-repository.ts";
 import type { Volume } from "../../model/records.ts";
 import { quoteWord } from "../../model/shell-word.ts";

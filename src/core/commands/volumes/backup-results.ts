@@ -11,7 +11,7 @@ import {
   backupRecordOf,
   repositoryOf,
   ownsRepository,
-} from "../../facts/volume-backups.ts";
+} from "../../backups/volume-backups.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -29,7 +29,7 @@ import type {
 import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { releaseBackupRepositories } from "./backup-ownership.ts";
+import { putBackupRecord, releaseBackupRepositories, withOwnedRepository } from "../../backups/ownership.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { importVolume } from "./volume-transfers.ts";
 import { abandonDataOnOtherNodes, type RestoreInput } from "./volume-backups.ts";
@@ -47,6 +47,22 @@ type FinishedRun = {
   readonly runId: BackupRun["id"];
   readonly nowMs: number;
 };
+
+/**
+ * Records that the volume owns the repository. Call it before the first backup, so that a retry does not mistake its
+ * own snapshot for another volume's. `newestSnapshot` is the newest complete snapshot that the repository already has.
+ */
+export function claimRepository(id: VolumeId, repository: string, newestSnapshot: string | undefined): Update {
+  return (state) => {
+    const record = state.volumeBackup.get(id);
+    if (record === undefined) return unchanged(undefined);
+    const inherited = newestSnapshot === undefined ? {} : { inheritedSnapshot: newestSnapshot };
+    return {
+      ...unchanged(undefined),
+      changes: [putBackupRecord({ ...withOwnedRepository(record, repository), ...inherited })],
+    };
+  };
+}
 
 export type CompletedBackup = FinishedRun & {
   readonly usedSettings: NonNullable<VolumeBackup["usedSettings"]>;

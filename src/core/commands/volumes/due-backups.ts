@@ -4,7 +4,7 @@
 
 import { dataNodesOf, isDataMissing, nodesWith } from "../../facts/copies.ts";
 import { hasOnlyStaleOrReplicaData } from "../../facts/volume-replicas.ts";
-import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../facts/volume-backups.ts";
+import { withoutExpiredFailure, backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
 import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";

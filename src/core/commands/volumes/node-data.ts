@@ -9,7 +9,7 @@ import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
-import { releaseBackupRepositories } from "./backup-ownership.ts";
+import { releaseBackupRepositories } from "../../backups/ownership.ts";
 import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
 import { discard, renameNode } from "../../volumes/discard.ts";
 import { putPin } from "../../volumes/copy-list.ts";

@@ -25,7 +25,7 @@ import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { unfinishedSyncAdvice } from "../../volumes/data-advice.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
-import { isLastBackupGone } from "./backup-presence.ts";
+import { isLastBackupGone } from "../../backups/presence.ts";
 import { ChangeSet } from "../change-set.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";

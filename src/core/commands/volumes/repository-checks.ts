@@ -2,9 +2,23 @@
 // and backups that belong to an earlier volume. Users then learn of these problems soon after a deployment, and not
 // only at the first scheduled backup. Pure.
 
-import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
+import { backupSettingsErrors } from "../../backups/settings-errors.ts";
+import { putBackupRecord } from "../../backups/ownership.ts";
+import {
+  absenceAfterError,
+  absenceIn,
+  type ListingAttempt,
+  type ListingResult,
+  RECHECK_INTERVAL_MS,
+} from "../../backups/presence.ts";
 import { dataNodesOf } from "../../facts/copies.ts";
-import { NO_REPOSITORY_PATTERN, backupRecordOf, ownsRepository } from "../../facts/volume-backups.ts";
+import {
+  isRepositoryMissing,
+  NO_REPOSITORY_PATTERN,
+  backupRecordOf,
+  ownsRepository,
+} from "../../backups/volume-backups.ts";
+import { deepEqual } from "../../model/canonical.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
@@ -14,12 +28,6 @@ import { findSecretByName } from "../stacks/stack-secrets.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
 import { volumeEvent } from "./backup-results.ts";
-
-/**
- * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep
- * failing.
- */
-export const RECHECK_INTERVAL_MS = 900_000;
 
 /**
  * Returns a key that changes whenever an input of the check changes. Returns undefined if the volume has no backup
@@ -97,5 +105,30 @@ export function recordRepositoryCheck(
         ),
       );
     return changeSet.finish(undefined);
+  };
+}
+
+/** Stores what a listing of the last backup's repository has shown, unless a new backup may have outdated it. */
+export function recordListing(
+  recordAtStart: VolumeBackup,
+  { atMs, repositoryNodeId }: ListingAttempt,
+  result: ListingResult,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const record = state.volumeBackup.get(recordAtStart.id);
+    if (record?.lastBackup === undefined || record.lastBackup.atMs !== recordAtStart.lastBackup?.atMs)
+      return unchanged(undefined);
+    if (record.run?.kind === "backup") return unchanged(undefined);
+    const { absence: before, ...rest } = record.lastBackup;
+    const absence =
+      "error" in result ? absenceAfterError(before, result.error, atMs) : absenceIn(result.snapshots, record, rest);
+    const wasRead = !("error" in result) || isRepositoryMissing(result.error);
+    const lastBackup = {
+      ...rest,
+      ...(absence && { absence }),
+      ...(wasRead && repositoryNodeId && { repositoryNodeId }),
+    };
+    if (deepEqual(lastBackup, record.lastBackup)) return unchanged(undefined);
+    return { ...unchanged(undefined), changes: [putBackupRecord({ ...record, lastBackup })] };
   };
 }

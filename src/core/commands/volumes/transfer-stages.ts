@@ -19,7 +19,7 @@ import { recordReplacedData } from "./replaced-data.ts";
 import { addUnfinishedMove } from "./unfinished-moves.ts";
 import { isMountedByGlobalService } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { backupChangesAfterTransfer } from "./backup-ownership.ts";
+import { backupChangesAfterTransfer } from "../../backups/ownership.ts";
 import { switchData } from "./volumes.ts";
 import { volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";

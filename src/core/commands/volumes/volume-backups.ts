@@ -2,7 +2,7 @@
 // a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
 import { dataNodesOf } from "../../facts/copies.ts";
-import { backupRecordOf, repositoryOf } from "../../facts/volume-backups.ts";
+import { backupRecordOf, repositoryOf } from "../../backups/volume-backups.ts";
 import {
   checkDeletesOnlyCurrentData,
   checkNoOtherData,

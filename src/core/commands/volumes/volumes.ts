@@ -32,7 +32,7 @@ import {
   servicesWithOldTasksUsing,
 } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { clearBackupRefusal, releaseBackupRepositories } from "./backup-ownership.ts";
+import { clearBackupRefusal, releaseBackupRepositories } from "../../backups/ownership.ts";
 import { endRestore } from "./end-restores.ts";
 import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";

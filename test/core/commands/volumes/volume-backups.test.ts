@@ -2,7 +2,6 @@
 
 import { expect, test } from "vitest";
 import { backupHooksOf } from "../../../../src/core/commands/volumes/backup-hooks.ts";
-import { claimRepository } from "../../../../src/core/commands/volumes/backup-ownership.ts";
 import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { nextDueMs, backupReadiness, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
@@ -15,6 +14,7 @@ import { commandContext } from "../../../fakes/command-context.ts";
 import { Shop } from "../shop-with-data.ts";
 import {
   recordRestoreStaged,
+  claimRepository,
   recordBackup,
   recordRunFailure,
 } from "../../../../src/core/commands/volumes/backup-results.ts";

@@ -6,7 +6,7 @@ import { constants, type Stats } from "node:fs";
 import { lstat, open, rename } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.ts";
-import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
+import { emptyVolumeErrorMessage } from "../../../../src/core/backups/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
 import type { SnapshotResult } from "../../../../src/core/model/volume-backup.ts";
@@ -15,7 +15,7 @@ import {
   type SnapshotRequest,
   VOLUME_ID_PATTERN_PREFIX,
 } from "../../../../src/core/protocol/backup-calls.ts";
-import { describeFileError, type FileError, parseFileError } from "../../../../src/core/protocol/restic-errors.ts";
+import { describeFileError, type FileError, parseFileError } from "../../../../src/core/backups/restic-errors.ts";
 import {
   describeResticFailure,
   formatTruncatedList,

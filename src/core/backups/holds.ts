@@ -1,11 +1,11 @@
 // Tells whether a volume has backups that only davit's own safeguards protect from its retention policy. davit 0.2.0 has
 // none of these safeguards, so its next backups would remove them. Pure.
 
-import { backupFailureCauseOf, ownsRepository } from "../../facts/volume-backups.ts";
-import type { Volume } from "../../model/records.ts";
-import type { State } from "../../model/world.ts";
+import { backupFailureCauseOf, ownsRepository } from "./volume-backups.ts";
+import type { Volume } from "../model/records.ts";
+import type { State } from "../model/world.ts";
 import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
-import { nodesWith, pinOf } from "../../facts/copies.ts";
+import { nodesWith, pinOf } from "../facts/copies.ts";
 
 /** Backups that are kept only because davit 0.2.0 made them do not count: it would have removed them anyway. */
 export function hasProtectedBackups(state: State, { id, backup }: Volume): boolean {

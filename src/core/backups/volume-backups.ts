@@ -16,7 +16,7 @@ import type {
   VolumeBackup,
   SnapshotResult,
 } from "../model/volume-backup.ts";
-import { legacyBackupFailureCause } from "./legacy-texts.ts";
+import { legacyBackupFailureCause } from "../facts/legacy-texts.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
 const CLOCK_TOLERANCE_MS = 60_000;

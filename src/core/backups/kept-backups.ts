@@ -4,12 +4,12 @@
 // records its origin (where its data came from), and the earlier backups are kept whenever the origin differs or is
 // lost. Pure.
 
-import { snapshotsSince } from "../../facts/unrecorded-snapshots.ts";
-import { deepEqual } from "../../model/canonical.ts";
-import type { NodeId, VolumeId } from "../../model/ids.ts";
-import type { Change } from "../../model/records.ts";
-import type { DataOrigin, KeptBackups, Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
-import type { State } from "../../model/world.ts";
+import { snapshotsSince } from "./unrecorded-snapshots.ts";
+import { deepEqual } from "../model/canonical.ts";
+import type { NodeId, VolumeId } from "../model/ids.ts";
+import type { Change } from "../model/records.ts";
+import type { DataOrigin, KeptBackups, Snapshot, VolumeBackup } from "../model/volume-backup.ts";
+import type { State } from "../model/world.ts";
 
 /** Identifies the data that a backup on this node would read now. */
 export function dataOriginOf(state: State, id: VolumeId, nodeId: NodeId): DataOrigin {

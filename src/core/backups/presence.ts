@@ -1,17 +1,19 @@
 // Tracks whether a volume's last backup still exists. A host can be reinstalled, a folder deleted or a bucket emptied, so
 // the repository is listed from time to time. The record of a missing backup stays, because its disk may return. Pure.
 
-import type { MissingBackupCause } from "../../../contract/backups.ts";
-import { isRepositoryMissing, isSameSnapshot } from "../../facts/volume-backups.ts";
-import { parseRepository } from "../../model/backup-repository.ts";
-import { deepEqual } from "../../model/canonical.ts";
-import type { NodeId } from "../../model/ids.ts";
-import type { Node } from "../../model/records.ts";
-import type { BackupAbsence, Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
-import type { State } from "../../model/world.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
-import { RECHECK_INTERVAL_MS } from "./repository-checks.ts";
+import type { MissingBackupCause } from "../../contract/backups.ts";
+import { isRepositoryMissing, isSameSnapshot } from "./volume-backups.ts";
+import { parseRepository } from "../model/backup-repository.ts";
+import type { NodeId } from "../model/ids.ts";
+import type { Node } from "../model/records.ts";
+import type { BackupAbsence, Snapshot, VolumeBackup } from "../model/volume-backup.ts";
+import type { State } from "../model/world.ts";
 
+/**
+ * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep
+ * failing.
+ */
+export const RECHECK_INTERVAL_MS = 900_000;
 const LISTING_INTERVAL_MS = 3_600_000;
 /** The traffic of an edge node may be metered. */
 const EDGE_LISTING_INTERVAL_MS = 86_400_000;
@@ -66,42 +68,14 @@ export function isListingDue(
   return Math.abs(nowMs - last.atMs) >= (lastBackup.absence === undefined ? usualMs : recheckMs);
 }
 
-/** Stores what a listing of the last backup's repository has shown, unless a new backup may have outdated it. */
-export function recordListing(
-  recordAtStart: VolumeBackup,
-  { atMs, repositoryNodeId }: ListingAttempt,
-  result: ListingResult,
-): (state: State) => CommandOutcome<void> {
-  return (state) => {
-    const record = state.volumeBackup.get(recordAtStart.id);
-    if (record?.lastBackup === undefined || record.lastBackup.atMs !== recordAtStart.lastBackup?.atMs)
-      return unchanged(undefined);
-    if (record.run?.kind === "backup") return unchanged(undefined);
-    const { absence: before, ...rest } = record.lastBackup;
-    const absence =
-      "error" in result ? absenceAfterError(before, result.error, atMs) : absenceIn(result.snapshots, record, rest);
-    const wasRead = !("error" in result) || isRepositoryMissing(result.error);
-    const lastBackup = {
-      ...rest,
-      ...(absence && { absence }),
-      ...(wasRead && repositoryNodeId && { repositoryNodeId }),
-    };
-    if (deepEqual(lastBackup, record.lastBackup)) return unchanged(undefined);
-    return {
-      ...unchanged(undefined),
-      changes: [{ op: "put", kind: "volumeBackup", record: { ...record, lastBackup } }],
-    };
-  };
-}
-
-function absenceAfterError(before: BackupAbsence | undefined, error: string, nowMs: number): BackupAbsence {
+export function absenceAfterError(before: BackupAbsence | undefined, error: string, nowMs: number): BackupAbsence {
   if (isRepositoryMissing(error)) return { kind: "repository_gone" };
   if (before === undefined) return { kind: "unreadable", sinceMs: nowMs };
   const isLasting = before.kind === "unreadable" && nowMs - before.sinceMs >= UNREADABLE_LIMIT_MS;
   return isLasting ? { ...before, isLasting } : before;
 }
 
-function absenceIn(
+export function absenceIn(
   snapshots: readonly Snapshot[],
   { newerBackup }: VolumeBackup,
   lastBackup: NonNullable<VolumeBackup["lastBackup"]>,

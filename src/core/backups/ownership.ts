@@ -3,13 +3,12 @@
 // new volume's snapshot would become the newest one. The retention policy would then remove the backups that the user
 // may be about to restore. Pure.
 
-import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "../../facts/volume-backups.ts";
-import type { VolumeId } from "../../model/ids.ts";
-import type { Change } from "../../model/records.ts";
-import type { Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
-import type { VolumeTransfer } from "../../model/volume-transfer.ts";
-import type { State } from "../../model/world.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "./volume-backups.ts";
+import type { VolumeId } from "../model/ids.ts";
+import type { Change } from "../model/records.ts";
+import type { Snapshot, VolumeBackup } from "../model/volume-backup.ts";
+import type { VolumeTransfer } from "../model/volume-transfer.ts";
+import type { State } from "../model/world.ts";
 import { updateLastBackupOrigin } from "./kept-backups.ts";
 
 /** Returns the ID of the last backup, unless the user has abandoned the data that it was made from. */
@@ -19,29 +18,9 @@ function lastOwnSnapshot(record: VolumeBackup): string | undefined {
     : undefined;
 }
 
-function withOwnedRepository(record: VolumeBackup, repository: string): VolumeBackup {
+export function withOwnedRepository(record: VolumeBackup, repository: string): VolumeBackup {
   if (ownsRepository(record, repository)) return record;
   return { ...record, ownedRepositories: [...ownedRepositoriesOf(record), repository] };
-}
-
-/**
- * Records that the volume owns the repository. Call it before the first backup, so that a retry does not mistake its
- * own snapshot for another volume's. `newestSnapshot` is the newest complete snapshot that the repository already has.
- */
-export function claimRepository(
-  id: VolumeId,
-  repository: string,
-  newestSnapshot: string | undefined,
-): (state: State) => CommandOutcome<void> {
-  return (state) => {
-    const record = state.volumeBackup.get(id);
-    if (record === undefined) return unchanged(undefined);
-    const inherited = newestSnapshot === undefined ? {} : { inheritedSnapshot: newestSnapshot };
-    return {
-      ...unchanged(undefined),
-      changes: [putBackupRecord({ ...withOwnedRepository(record, repository), ...inherited })],
-    };
-  };
 }
 
 /**
@@ -109,6 +88,6 @@ function withoutRefusal(record: VolumeBackup): VolumeBackup {
   return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
 
-function putBackupRecord(record: VolumeBackup): Change {
+export function putBackupRecord(record: VolumeBackup): Change {
   return { op: "put", kind: "volumeBackup", record };
 }
