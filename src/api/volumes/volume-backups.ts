@@ -14,7 +14,7 @@ import { describeBackupFailure } from "../../core/commands/volumes/earlier-backu
 import { hasSameOriginAsLastBackup } from "../../core/backups/kept-backups.ts";
 import { repositoryCheckFailure } from "../../core/commands/volumes/repository-checks.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { hasProtectedBackups } from "../../core/backups/holds.ts";
+import { hasProtectedBackups, holdsOf, lastBackupWarnings } from "../../core/backups/holds.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
   backUpVolume,
@@ -30,7 +30,6 @@ import {
   backupFailureCauseOf,
   isRepositoryMissing,
   isSameSnapshot,
-  lastBackupWarnings,
   missingRepositoryHint,
   newerBackupWarning,
   backupRecordOf,
@@ -265,7 +264,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(obstacles.length === 0 ? {} : { obstacles }),
     ...(warnings.length === 0 ? {} : { warnings }),
     ...optionalField("remedy", (obstacles.length > 0 ? obstacleRemedy : warningRemedy)(state, volume)),
-    ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
+    ...(holdsOf(record ?? {}).some(({ cause }) => cause === "data_loss") && { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
     ...(record && existingBackupFields(state, record, repository)),
     ...optionalField("cron", volume.backup?.schedule?.cron),

@@ -16,12 +16,13 @@ import {
 import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
-  suggestsDataLoss,
   isSameSnapshot,
   isWrongPassword,
   NO_REPOSITORY_PATTERN,
   WRONG_PASSWORD_ADVICE,
 } from "../../core/backups/volume-backups.ts";
+import type { FoundSnapshots } from "../../core/backups/kept-backups.ts";
+import type { BackupFindings } from "../../core/backups/plan-backup.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
@@ -45,35 +46,23 @@ const MAX_MEASUREMENTS = 12;
 type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   /** The retention policy. If it is empty, all snapshots are kept. */
   readonly retentionPolicy: Retention;
-  /** If the new snapshot is smaller than this, all snapshots are kept. */
-  readonly minBytesForRetention: number;
-  /** If fewer files than this are unchanged since the previous backup, all snapshots are kept too. */
-  readonly minUnchangedFiles?: number;
-  /**
-   * The ID of an earlier snapshot. Unless the node's own records show that this snapshot was made from the node's
-   * current data, all snapshots are kept too.
-   */
-  readonly requiredSnapshot?: string | undefined;
-  /** Snapshots up to this time are kept, whatever the policy says. */
+  /** Snapshots up to this time are already held, so it does not matter who made them. */
   readonly keepsAllUntilMs?: number | undefined;
-  /** Is asked right before old snapshots are removed. A restore may have been requested during the backup. */
-  readonly isRestorePending?: () => boolean;
+  /** Is asked right before old snapshots are removed. Those up to the returned time stay, whatever the policy says. */
+  readonly heldUntilMs: (found: BackupFindings) => number;
   /** Passwords, in Base64, that must open the repository too, because its own can be lost with the cluster. */
   readonly recoveryPasswords?: readonly string[];
 };
 
-export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> & {
-  /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
-  readonly untaggedSnapshotIds?: readonly string[];
-  /** The newest snapshots that the repository had when it could last be listed. */
-  readonly seenSnapshots?: readonly string[];
-  /** Set if somebody else has written to the repository since the last backup. No backup was removed then. */
-  readonly foreignSnapshot?: Snapshot;
-  /** Set if a failed or interrupted backup may have data that the volume has lost. No backup was removed then. */
-  readonly largerSnapshot?: Snapshot;
-  /** Set if the request's `recoveryPasswords` open the repository. */
-  readonly hasRecoveryPassword?: true;
-};
+export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> &
+  FoundSnapshots & {
+    /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
+    readonly untaggedSnapshotIds?: readonly string[];
+    /** The newest snapshots that the repository had when it could last be listed. */
+    readonly seenSnapshots?: readonly string[];
+    /** Set if the request's `recoveryPasswords` open the repository. */
+    readonly hasRecoveryPassword?: true;
+  };
 
 export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
   /** Creates the repository unless it exists, in a format that the restic versions of all `nodes` can read. */
@@ -227,15 +216,7 @@ function rethrowWithAdvice(error: unknown): never {
 
 async function backUp(
   repository: Repository,
-  {
-    retentionPolicy,
-    minBytesForRetention,
-    minUnchangedFiles = 0,
-    requiredSnapshot,
-    keepsAllUntilMs,
-    isRestorePending,
-    ...request
-  }: BackupRequest,
+  { retentionPolicy, keepsAllUntilMs, heldUntilMs, ...request }: BackupRequest,
 ): Promise<BackupOutcome> {
   const { sourceVolumeName, node } = repository.target;
   const { readFailure, beforeFailure, ...result } = await repository.run("createSnapshot", {
@@ -264,12 +245,9 @@ async function backUp(
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
   const { pauseReason, ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
-  const isPaused =
-    pauseReason !== undefined ||
-    isRestorePending?.() === true ||
-    suggestsDataLoss(result, { minBytesForRetention, minUnchangedFiles, requiredSnapshot });
-  const retention = isPaused ? {} : retentionPolicy;
-  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, keepsAllUntilMs);
+  const untilMs = pauseReason === undefined ? heldUntilMs(result) : Infinity;
+  const retention = untilMs === Infinity ? {} : retentionPolicy;
+  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, untilMs);
   return {
     ...result,
     ...review,
@@ -287,9 +265,7 @@ async function reviewRepository(
   repository: Repository,
   { snapshot, bytes, earlierSnapshots = [] }: Pick<SnapshotResult, "snapshot" | "bytes" | "earlierSnapshots">,
   keepsAllUntilMs: number | undefined,
-): Promise<
-  Pick<BackupOutcome, "seenSnapshots" | "foreignSnapshot" | "largerSnapshot"> & { readonly pauseReason?: string }
-> {
+): Promise<FoundSnapshots & Pick<BackupOutcome, "seenSnapshots"> & { readonly pauseReason?: string }> {
   const { lastBackup, sourceVolumeName, hasOldAgent } = repository.target;
   const seenBefore = lastBackup === undefined ? [] : (lastBackup.seenSnapshots ?? [lastBackup.snapshot]);
   try {
@@ -324,7 +300,7 @@ async function removeOldBackups(
   { target, run }: Repository,
   newSnapshot: string,
   retention: Retention,
-  keepsAllUntilMs: number | undefined,
+  heldUntilMs: number,
 ): Promise<{ readonly warnings: readonly string[]; readonly untaggedSnapshotIds: readonly string[] }> {
   const { failedBackups = { untaggedSnapshotIds: [] } } = target;
   const untaggedSnapshotIds = new Set(failedBackups.untaggedSnapshotIds);
@@ -341,7 +317,7 @@ async function removeOldBackups(
       await run("markSnapshotIncomplete", { snapshot });
       untaggedSnapshotIds.delete(snapshot);
     }
-    if (hasRetention) await applyRetention(run, retention, keepsAllUntilMs);
+    if (hasRetention) await applyRetention(run, retention, heldUntilMs);
     return { warnings: [], untaggedSnapshotIds: [] };
   } catch (error) {
     const reason = reasonOf(error);
@@ -355,14 +331,10 @@ async function removeOldBackups(
   }
 }
 
-async function applyRetention(
-  run: Repository["run"],
-  keep: Retention,
-  keepsAllUntilMs: number | undefined,
-): Promise<void> {
-  if (keepsAllUntilMs === undefined) return void (await run("forgetSnapshots", { keep }));
+async function applyRetention(run: Repository["run"], keep: Retention, heldUntilMs: number): Promise<void> {
+  if (heldUntilMs === -Infinity) return void (await run("forgetSnapshots", { keep }));
   const expired = await run("listExpiredSnapshots", { keep });
-  const snapshots = expired.filter(({ atMs }) => atMs > keepsAllUntilMs).map(({ id }) => id);
+  const snapshots = expired.filter(({ atMs }) => atMs > heldUntilMs).map(({ id }) => id);
   if (snapshots.length > 0) await run("removeSnapshots", { snapshots });
 }
 

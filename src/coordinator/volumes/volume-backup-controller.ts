@@ -28,13 +28,12 @@ import {
   startDueBackups,
 } from "../../core/commands/volumes/due-backups.ts";
 import {
-  backupsToKeep,
-  continuesLastBackup,
-  dataOriginOf,
-  hasSameOriginAsLastBackup,
-  keptBackupsNote,
-  keptAfterBackup,
-} from "../../core/backups/kept-backups.ts";
+  beginBackup,
+  heldUntilMs,
+  planBackup,
+  repositoryCreation,
+  settleBackup,
+} from "../../core/backups/plan-backup.ts";
 import {
   isRepositoryCheckDue,
   listingFailure,
@@ -44,11 +43,7 @@ import {
 } from "../../core/commands/volumes/repository-checks.ts";
 import {
   isRepositoryMissing,
-  isRestorePendingFrom,
   failurePeriodOf,
-  suggestsDataLoss,
-  type PreviousBackup,
-  retentionThresholds,
   backupRecordOf,
   repositoryOf,
   ownsRepository,
@@ -349,60 +344,32 @@ export class VolumeBackupController extends Controller {
     const { queue, clock } = this.context;
     const { restic } = this.#input;
     const { volume, node } = readiness;
-    const record = { ...backupRecordOf(queue.state, volume.id), run };
-    const { lastBackup } = record;
-    const origin = dataOriginOf(queue.state, volume.id, node.id);
-    const seemsSameData =
-      hasSameOriginAsLastBackup(queue.state, volume.id, node.id) &&
-      ownsRepository(record, record.usedSettings?.repository ?? "");
-    const isSameData = seemsSameData && continuesLastBackup(queue.state, volume.id, node.id);
+    const start = beginBackup(queue.state, volume, node.id, run);
+    const { record, origin } = start;
     const target = await this.#prepareRepository(record, readiness);
-    const existingSnapshots = await this.#claimRepository(volume, target);
-    const keptBefore = backupsToKeep(
-      record,
-      { isSameData, seemsSameData },
-      existingSnapshots ?? (isSameData ? undefined : await restic.listSnapshots(target)),
-    );
-    const existingBytes =
-      existingSnapshots && (existingSnapshots.length === 0 ? 0 : (existingSnapshots.at(-1)?.bytes ?? Infinity));
-    const previous = previousBackupOf(record, existingSnapshots);
-    const hasRecoveryPassword = existingSnapshots === undefined && lastBackup?.hasRecoveryPassword === true;
-    const retention = { ...volume.backup?.keep };
-    const isRetentionPaused = record.isRetentionUnconfirmed === true && run.isForced !== true;
-    const hasRetention = Object.keys(retention).length > 0;
-    const limits = retentionThresholds(record, existingBytes === 0 ? undefined : previous, isSameData);
+    const inherited = await this.#claimRepository(volume, target);
+    const snapshots = inherited ?? (start.isSameData ? undefined : await restic.listSnapshots(target));
+    const plan = planBackup(start, inherited, snapshots);
+    const hasRecoveryPassword = inherited === undefined && record.lastBackup?.hasRecoveryPassword === true;
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
       repository: target.repositoryAsWritten,
-      retentionPolicy: isRetentionPaused ? {} : retention,
-      ...limits,
+      retentionPolicy: { ...volume.backup?.keep },
       recoveryPasswords: hasRecoveryPassword ? [] : this.#recoveryPasswordsFor(volume, target),
-      keepsAllUntilMs: keptBefore?.untilMs,
-      isRestorePending: () => isRestorePendingFrom(queue.state, volume, clock.nowMs()),
-      previousAtMs: lastBackup?.atMs,
+      keepsAllUntilMs: plan.holds.keptBackups?.untilMs,
+      heldUntilMs: (found) => heldUntilMs(queue.state, plan, found, clock.nowMs()),
+      previousAtMs: record.lastBackup?.atMs,
       readsAllFiles: hasFailedVerification(record),
-      refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
+      refuseIfEmpty: plan.refuseIfEmpty,
     });
-    const keptBackups = keptAfterBackup(keptBefore, outcome);
-    const keptNote = keptBackups && hasRetention ? [keptBackupsNote(volume.name, keptBackups)] : [];
-    const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(target), keptNote].flat();
+    const settled = settleBackup(plan, outcome);
+    const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(target), settled.notes].flat();
     const description = [describeNewData(outcome), ...notes].join("; ");
     const usedSettings = repositoryAccess(target.repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    const isDataLossSuspected = suggestsDataLoss(outcome, limits);
-    // After a data loss, the removal of old backups stays paused until the user resumes it. The pause also continues
-    // after a backup that has no old backups to remove, such as a backup to another repository.
-    const backupBeforeEarlierLoss = run.isForced === true ? undefined : record.lastBackupBeforeDataLoss;
-    const lastBackupBeforeDataLoss = backupBeforeEarlierLoss ?? (isDataLossSuspected ? previous : undefined);
-    const retentionPauses = [
-      // Without a policy the loss is only recorded, for a policy that is added later.
-      ...(isDataLossSuspected && hasRetention ? ["data_loss" as const] : []),
-      ...(isRetentionPaused ? ["unconfirmed" as const] : []),
-    ];
-    const startsAgain = isLossReported(record) && existingSnapshots?.length === 0;
-    const repositoryNodeId = target.repositoryNode?.id;
-    const details = { origin, usedSettings, description, retentionPauses, startsAgain, repositoryNodeId };
-    await queue.commit(recordBackup({ ...finished, ...outcome, keptBackups, lastBackupBeforeDataLoss, ...details }));
+    const startsAgain = isLossReported(record) && inherited?.length === 0;
+    const details = { origin, usedSettings, description, startsAgain, repositoryNodeId: target.repositoryNode?.id };
+    await queue.commit(recordBackup({ ...finished, ...outcome, ...settled, ...details }));
     this.#listings.delete(volume.id);
   }
 
@@ -424,19 +391,15 @@ export class VolumeBackupController extends Controller {
     await this.context.queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
   }
 
-  /**
-   * Generates the default password if needed, and creates the repository. The one of the last backup may be on a disk that
-   * is not mounted, so it is created again only if the user has been told that it is gone, and forces the backup.
-   */
+  /** Generates the default password and creates the repository, if they are needed. */
   async #prepareRepository(record: VolumeBackup, readiness: ReadyBackup): Promise<Target> {
-    const { usedSettings, run } = record;
     const { queue } = this.context;
     const { restic } = this.#input;
     await this.#storeDefaultPassword(readiness.volume);
     const target = this.#targetOf(readiness);
-    const mayStartAgain = run?.isForced === true && isLossReported(record);
-    if (usedSettings?.repository === target.repositoryAsWritten && !mayStartAgain) return target;
-    if (run?.isForced !== true) await this.#checkOtherBackupsExist(readiness, target.repositoryAsWritten);
+    const creation = repositoryCreation(record, target.repositoryAsWritten);
+    if (creation === "none") return target;
+    if (creation === "if_mounted") await this.#checkOtherBackupsExist(readiness, target.repositoryAsWritten);
     await restic.createRepository(target, nodesAroundTasks(queue.state, [{ nodeId: readiness.node.id }]));
     return target;
   }
@@ -555,19 +518,6 @@ export class VolumeBackupController extends Controller {
       secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
     };
   }
-}
-
-/**
- * Returns the backup to compare a new one with: normally `lastBackup`. Before the first backup to a repository, it is
- * the newest of `existingSnapshots`, because a restored volume has no `lastBackup` yet.
- */
-function previousBackupOf(
-  { lastBackup }: VolumeBackup,
-  existingSnapshots: readonly Snapshot[] = [],
-): PreviousBackup | undefined {
-  const newest = existingSnapshots.at(-1);
-  if (newest?.bytes === undefined || newest.id === lastBackup?.snapshot) return lastBackup;
-  return { snapshot: newest.id, atMs: newest.atMs, bytes: newest.bytes };
 }
 
 /** If the last backup has failed its trial restore, it may lack a change that a file's times do not show. */

@@ -79,13 +79,17 @@ export function backupsToKeep(
   return seemsSameData && kept.mayBeForeign !== true && !hasOtherReason ? { ...kept, isOnlyForOldVersion: true } : kept;
 }
 
+export type FoundSnapshots = {
+  /** Set if somebody else has written to the repository since the last backup. */
+  readonly foreignSnapshot?: Snapshot;
+  /** Set if a failed or interrupted backup may have data that the volume has lost. */
+  readonly largerSnapshot?: Snapshot;
+};
+
 /** Extends the protection to the snapshots that a backup has found. `largerSnapshot` is the newer of the two. */
 export function keptAfterBackup(
   before: KeptBackups | undefined,
-  {
-    foreignSnapshot,
-    largerSnapshot = foreignSnapshot,
-  }: { readonly foreignSnapshot?: Snapshot; readonly largerSnapshot?: Snapshot | undefined },
+  { foreignSnapshot, largerSnapshot = foreignSnapshot }: FoundSnapshots,
 ): KeptBackups | undefined {
   if (largerSnapshot === undefined) return before;
   return keptUpTo(largerSnapshot, foreignSnapshot !== undefined || before?.mayBeForeign === true);

@@ -2,7 +2,6 @@
 // damaged, and which failures still need attention. Pure.
 
 import type { VolumeBackupView } from "../../contract/backups.ts";
-import { minUnchangedFilesOf } from "../model/data-history.ts";
 import type { VolumeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -11,10 +10,8 @@ import type {
   BackupNote,
   FailedBackups,
   Snapshot,
-  SnapshotSize,
   TimeSpan,
   VolumeBackup,
-  SnapshotResult,
 } from "../model/volume-backup.ts";
 import { legacyBackupFailureCause } from "../facts/legacy-texts.ts";
 
@@ -67,22 +64,6 @@ export function describeMissingBackup({ cause, repository }: NonNullable<VolumeB
 
 export function addRepositoryNodeRemedy(node: string): string {
   return `Add a host with davit node add --name ${node} root@HOST, or choose another repository.`;
-}
-
-/** After a failed restore, the user has this long to remove the cause and try again. */
-const RESTORE_RETRY_MS = 86_400_000;
-
-/** Whether a restore needs the volume's backups, also one into another volume, or one that has just failed. */
-export function isRestorePendingFrom(
-  { volumeBackup }: State,
-  volume: Pick<Volume, "id" | "name">,
-  nowMs: number,
-): boolean {
-  const failedAtMs = volumeBackup.get(volume.id)?.lastFailures?.restore?.atMs ?? -Infinity;
-  if (nowMs - failedAtMs < RESTORE_RETRY_MS) return true;
-  return volumeBackup
-    .values()
-    .some(({ id, run }) => run?.kind === "restore" && (id === volume.id || run.source?.volume === volume.name));
 }
 
 export function indicatesRepositoryDamage(message: string): boolean {
@@ -161,73 +142,8 @@ export function emptyVolumeErrorMessage(volume: string): string {
   return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with 'davit volume use'. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
 }
 
-/** The minimums that a new backup must reach before the retention policy may remove old backups. */
-export type RetentionThresholds = {
-  readonly minBytesForRetention: number;
-  readonly minUnchangedFiles: number;
-  /** The node must list this snapshot as an earlier backup of its data. If not, the data was rolled back. */
-  readonly requiredSnapshot?: string | undefined;
-};
-
 /** The backup with which a new one is compared. */
 export type PreviousBackup = NonNullable<VolumeBackup["lastBackup"]>;
-
-/**
- * Returns the limits below which a new backup must not remove old ones. A volume that was emptied and then written
- * again would otherwise push out the backups that have its data. The size alone does not show that, because a database
- * creates large files when it starts on an empty volume. If the previous backup also found nearly all files rewritten,
- * only the size is checked. `--force` accepts only a data loss that an earlier backup has reported, so the limits also
- * apply to a forced backup. They do not apply if the volume has switched to other data, because all earlier backups are
- * then kept anyway.
- */
-export function retentionThresholds(
-  { run, lastBackupBeforeDataLoss }: VolumeBackup,
-  previous: PreviousBackup | undefined,
-  isSameData = false,
-): RetentionThresholds {
-  const isForced = run?.isForced === true;
-  if (previous === undefined || (isForced && !isSameData)) return { minBytesForRetention: 0, minUnchangedFiles: 0 };
-  return {
-    minBytesForRetention: isForced || lastBackupBeforeDataLoss === undefined ? previous.bytes / 2 : Infinity,
-    minUnchangedFiles: previous.isRewritten === true ? 0 : minUnchangedFilesOf(previous.files ?? 0),
-    requiredSnapshot: isSameData && previous.isNotedOnNode === true ? previous.snapshot : undefined,
-  };
-}
-
-export function suggestsDataLoss(
-  {
-    bytes,
-    unchangedFiles = Infinity,
-    earlierSnapshots,
-  }: Pick<SnapshotResult, "bytes" | "unchangedFiles" | "earlierSnapshots">,
-  { minBytesForRetention, minUnchangedFiles, requiredSnapshot }: RetentionThresholds,
-): boolean {
-  const hasGoneBack = requiredSnapshot !== undefined && earlierSnapshots?.includes(requiredSnapshot) === false;
-  return hasGoneBack || bytes < minBytesForRetention || unchangedFiles < minUnchangedFiles;
-}
-
-/** Returns the warnings of the last backup. That of a pause of the retention policy ends with the pause. */
-export function lastBackupWarnings(
-  volume: string,
-  { lastBackup, lastBackupBeforeDataLoss, isRetentionUnconfirmed }: VolumeBackup,
-): readonly string[] {
-  const { warnings = [], retentionPauses = [] } = lastBackup ?? {};
-  return [
-    ...warnings,
-    ...(lastBackupBeforeDataLoss && retentionPauses.includes("data_loss")
-      ? [dataLossWarning(volume, lastBackupBeforeDataLoss)]
-      : []),
-    ...(isRetentionUnconfirmed && retentionPauses.includes("unconfirmed") ? [unconfirmedRetentionWarning(volume)] : []),
-  ];
-}
-
-function dataLossWarning(volume: string, { snapshot }: SnapshotSize): string {
-  return `old backups are not removed, because after backup ${snapshot} most of the volume's data was deleted or rewritten, or its disk went back to an earlier state. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
-}
-
-function unconfirmedRetentionWarning(volume: string): string {
-  return `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run davit volume backup ${volume} --force`;
-}
 
 export function newerBackupWarning(volume: string, { repository }: BackupNote): string {
   return `its last backup is in ${repository}, but the coordinator was restored to a state without that repository. To go on with it, deploy the stack again or run davit volume backup ${volume} --to ${repository}. To read it, run davit volume restore ${volume} --from ${repository}`;

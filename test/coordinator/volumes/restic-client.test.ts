@@ -10,6 +10,8 @@ import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/rest
 import { type BackupTarget, createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
 import type { BackupOutcome } from "../../../src/coordinator/volumes/restic-client.ts";
 import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
+import { suggestsDataLoss } from "../../../src/core/backups/plan-backup.ts";
+import type { PreviousBackup } from "../../../src/core/backups/volume-backups.ts";
 import { SNAPSHOT_FOLDER } from "../../../src/core/model/function-files.ts";
 import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
 import type { HostCommands } from "../../../src/ports/host-shell.ts";
@@ -38,7 +40,12 @@ const place: BackupTarget = {
   secrets: {},
 };
 const oldPlace = { ...place, hasOldAgent: true };
-const OPTIONS = { retentionPolicy: { last: 1 }, hooks: { services: [] }, refuseIfEmpty: true, minBytesForRetention: 0 };
+const OPTIONS = {
+  retentionPolicy: { last: 1 },
+  hooks: { services: [] },
+  refuseIfEmpty: true,
+  heldUntilMs: () => -Infinity,
+};
 const DATA = "volumes/data/_data";
 
 /**
@@ -92,6 +99,12 @@ function backUp(errors: readonly object[] = [], target = place): ReturnType<type
 /** Returns the target as the coordinator knows it after this backup. */
 function after({ snapshot, seenSnapshots = [] }: BackupOutcome, target = place): BackupTarget {
   return { ...target, lastBackup: { snapshot, atMs: Date.now(), seenSnapshots } };
+}
+
+/** Returns options that hold all backups if the new one suggests a loss of data since this one. */
+function comparedWith(fields: Partial<PreviousBackup>): Parameters<typeof restic.backUp>[1] {
+  const previous = { snapshot: "aa", atMs: 0, bytes: 0, ...fields };
+  return { ...OPTIONS, heldUntilMs: (found) => (suggestsDataLoss(previous, found, true) ? Infinity : -Infinity) };
 }
 
 const hasForgotten = (): boolean => host.sh("ls").includes("forgot");
@@ -196,20 +209,20 @@ test.each([
   expect(host.sh("stat -c %a outside/*; cat outside/a")).toBe("600\nmine");
 });
 
-test("a backup removes no old backup while a restore waits", async () => {
-  await restic.backUp(place, { ...OPTIONS, isRestorePending: () => true });
+test("a backup removes no old backup while all are held, as for a restore that waits", async () => {
+  await restic.backUp(place, { ...OPTIONS, heldUntilMs: () => Infinity });
   expect(hasForgotten()).toBe(false);
 });
 
 test("a backup that is much smaller than the last one removes no old backup", async () => {
-  await restic.backUp(place, { ...OPTIONS, minBytesForRetention: 100 });
+  await restic.backUp(place, comparedWith({ bytes: 200 }));
   expect(hasForgotten()).toBe(false);
 });
 
 test("the retention policy does not remove backups of a volume's earlier data", async () => {
-  await restic.backUp(place, { ...OPTIONS, keepsAllUntilMs: 2_000 });
+  await restic.backUp(place, { ...OPTIONS, heldUntilMs: () => 2_000 });
   expect(hasForgotten()).toBe(false);
-  await restic.backUp(place, { ...OPTIONS, keepsAllUntilMs: 1_000 });
+  await restic.backUp(place, { ...OPTIONS, heldUntilMs: () => 1_000 });
   expect(host.sh("cat forgot").trim()).toBe("forget 0b --prune");
 });
 
@@ -219,15 +232,15 @@ test("a volume backup deletes no older backups if the volume's disk was reverted
   host.sh("cp -a volumes earlier");
   const last = await restic.backUp(place, options);
   host.sh("rm -r volumes; mv earlier volumes");
-  const next = await restic.backUp(after(last), { ...OPTIONS, requiredSnapshot: last.snapshot });
+  const next = await restic.backUp(after(last), comparedWith({ snapshot: last.snapshot, isNotedOnNode: true }));
   expect(next.foreignSnapshot).toBeUndefined();
   expect(hasForgotten()).toBe(false);
-  await restic.backUp(after(next), { ...OPTIONS, requiredSnapshot: next.snapshot });
+  await restic.backUp(after(next), comparedWith({ snapshot: next.snapshot, isNotedOnNode: true }));
   expect(hasForgotten()).toBe(true);
 });
 
 test("when some backups must be kept, an old agent removes no backups at all, and the result suggests `davit upgrade`", async () => {
-  const { warnings } = await restic.backUp(oldPlace, { ...OPTIONS, keepsAllUntilMs: 1_000 });
+  const { warnings } = await restic.backUp(oldPlace, { ...OPTIONS, heldUntilMs: () => 1_000 });
   expect([hasForgotten(), warnings.join()]).toEqual([false, expect.stringContaining("run davit upgrade")]);
 });
 
@@ -275,10 +288,10 @@ test.each([
 
 test("a backup removes no old backups if too few of the volume's files are unchanged since the previous backup", async () => {
   host.sh(`touch -d @1000 ${DATA}/top`);
-  const options = { ...OPTIONS, previousAtMs: 2_000_000 };
-  const outcome = await restic.backUp(place, { ...options, minUnchangedFiles: 2 });
+  const outcome = await restic.backUp(place, { ...comparedWith({ files: 20 }), previousAtMs: 2_000_000 });
   expect([outcome.files, outcome.unchangedFiles, hasForgotten()]).toEqual([3, 1, false]);
-  await restic.backUp(place, { ...options, minUnchangedFiles: 1 });
+  host.sh(`touch -d @1000 ${DATA}/b/file`);
+  await restic.backUp(place, { ...comparedWith({ files: 20 }), previousAtMs: 2_000_000 });
   expect(hasForgotten()).toBe(true);
 });
 

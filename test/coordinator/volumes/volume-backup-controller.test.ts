@@ -90,30 +90,19 @@ class Scenario {
         },
         backUp: async (
           { secrets },
-          {
-            retentionPolicy,
-            refuseIfEmpty,
-            minBytesForRetention,
-            minUnchangedFiles = 0,
-            keepsAllUntilMs,
-            recoveryPasswords = [],
-            readsAllFiles,
-            isRestorePending,
-          },
+          { retentionPolicy, refuseIfEmpty, keepsAllUntilMs, recoveryPasswords = [], readsAllFiles, heldUntilMs },
         ) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
           this.readsAllFiles = readsAllFiles;
-          this.keep = retentionPolicy;
           this.keptIds = this.snapshots
             .filter(({ atMs }) => atMs <= (keepsAllUntilMs ?? -Infinity))
             .map(({ id }) => id);
           this.addedPasswords.push(...recoveryPasswords);
-          this.hasAppliedRetention =
-            this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
           await this.upload;
-          this.hasAppliedRetention &&= isRestorePending?.() !== true;
+          this.hasAppliedRetention = heldUntilMs({ bytes: this.volumeBytes, ...this.fileCounts }) < Infinity;
+          this.keep = this.hasAppliedRetention ? retentionPolicy : {};
           return {
             snapshot: this.snapshots.at(-1)?.id ?? "",
             bytes: this.volumeBytes,

@@ -225,9 +225,9 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a keep that is added after a loss of data removes the last full backup",
-    in: "VolumeBackupController.#backUp",
-    find: "existingBytes === 0 ? undefined : previous",
-    replace: "existingBytes === 0 || !hasRetention ? undefined : previous",
+    in: "planBackup",
+    find: "inheritedBytes !== 0",
+    replace: "inheritedBytes !== 0 && start.volume.backup?.keep !== undefined",
     test: {
       file: "test/coordinator/volumes/volume-backup-controller.test.ts",
       title: "that is added after a loss of data",

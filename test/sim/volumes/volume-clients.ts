@@ -111,10 +111,7 @@ export class SimVolumeClients implements VolumeClients {
   readonly restic: VolumeClients["restic"] = {
     requireInstalled: (node) => this.#call(node, undefined, () => undefined),
     createRepository: ({ node }) => this.#call(node, undefined, () => undefined),
-    backUp: (
-      { node, sourceVolumeName },
-      { retentionPolicy, refuseIfEmpty, minBytesForRetention, keepsAllUntilMs = -Infinity },
-    ) =>
+    backUp: ({ node, sourceVolumeName }, { retentionPolicy, refuseIfEmpty, heldUntilMs }) =>
       this.#call(node, `back up ${sourceVolumeName}`, (disk) => {
         this.#checkReadable(node);
         const writes = dataOf(disk, sourceVolumeName);
@@ -125,10 +122,11 @@ export class SimVolumeClients implements VolumeClients {
           writes,
         };
         const snapshots = [...this.#snapshotsOf(sourceVolumeName), snapshot];
-        const keptCount = writes.length < minBytesForRetention ? Infinity : (retentionPolicy["last"] ?? Infinity);
+        const keptCount = retentionPolicy["last"] ?? Infinity;
+        const untilMs = heldUntilMs({ bytes: writes.length });
         const forgotten = snapshots
           .slice(0, Math.max(0, snapshots.length - keptCount))
-          .filter(({ atMs }) => atMs > keepsAllUntilMs);
+          .filter(({ atMs }) => atMs > untilMs);
         this.#model.snapshots.set(
           sourceVolumeName,
           snapshots.filter((kept) => !forgotten.includes(kept)),

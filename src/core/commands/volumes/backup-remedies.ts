@@ -2,6 +2,7 @@
 // right, it is the command that deletes nothing. Each function returns undefined if it is enough to remove the cause and
 // repeat the backup. Pure.
 
+import { reportedHoldsOf } from "../../backups/holds.ts";
 import { missingBackupSecrets } from "../../backups/settings-errors.ts";
 import {
   addRepositoryNodeRemedy,
@@ -35,16 +36,16 @@ export function obstacleRemedy(state: State, volume: Volume): string | undefined
 
 export function warningRemedy(state: State, volume: Volume): string | undefined {
   const record = backupRecordOf(state, volume.id);
-  const { newerBackup, lastBackup, lastBackupBeforeDataLoss, isRetentionUnconfirmed } = record;
+  const { newerBackup } = record;
   const { name, backup } = volume;
   if (newerBackup !== undefined && newerBackup.repository !== repositoryOf(volume, record))
     return backup === undefined
       ? `Run davit volume backup ${name} --to ${quoteWord(newerBackup.repository)}.`
       : "Deploy the stack's newest Compose file again.";
-  const pauses = lastBackup?.retentionPauses ?? [];
-  if (lastBackupBeforeDataLoss !== undefined && pauses.includes("data_loss"))
-    return `If data is missing, run davit volume restore ${name} --snapshot ${lastBackupBeforeDataLoss.snapshot}; the current data then stays as old data.`;
-  return isRetentionUnconfirmed === true && pauses.includes("unconfirmed")
+  const [hold] = reportedHoldsOf(record);
+  if (hold?.cause === "data_loss")
+    return `If data is missing, run davit volume restore ${name} --snapshot ${hold.snapshot}; the current data then stays as old data.`;
+  return hold?.cause === "unconfirmed"
     ? `If keep: ${JSON.stringify(backup?.keep ?? {})} may apply to all its backups, run davit volume backup ${name} --force.`
     : undefined;
 }

@@ -6,12 +6,12 @@ import {
   DAMAGE_ADVICE,
   failurePeriodOf,
   indicatesRepositoryDamage,
-  lastBackupWarnings,
   PREVIOUS_DATA_WARNING,
   backupRecordOf,
   repositoryOf,
   ownsRepository,
 } from "../../backups/volume-backups.ts";
+import { lastBackupWarnings } from "../../backups/holds.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
