@@ -5,11 +5,15 @@ import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volume-replicas.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
-import type { Node } from "../model/records.ts";
+import type { Node, Volume } from "../model/records.ts";
 import { copyState, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
+import { colocatedTask } from "./scheduling-context.ts";
+import { mountsVolume } from "../facts/volume-users.ts";
+import { nodeName } from "../facts/nodes.ts";
+import { specOf } from "../facts/current-version.ts";
 
 /**
  * Returns the best target node for volumes that leave the node `from`, or the reason why there is none. Nodes are
@@ -102,9 +106,31 @@ export function targetNodeProblem(
   return undefined;
 }
 
+/**
+ * Returns why `x-davit.with` would keep a service from following its volumes to the node. A partner that mounts one of
+ * them moves too, as does the service of a sidecar.
+ */
+export function partnerProblem(world: World, volumes: readonly Volume[], to: NodeId): string | undefined {
+  const { state } = world;
+  const cluster = new ClusterUsage(state, world.routesGeneration > 0);
+  const moving = [...state.service.values()].filter((service) =>
+    volumes.some((one) => mountsVolume(state, service, one)),
+  );
+  const slot = volumes.find(({ replica }) => replica !== undefined)?.replica?.slot ?? 1;
+  for (const service of moving) {
+    const partner = specOf(state, service).template.placement.with;
+    if (partner === undefined || moving.some(({ name }) => name === partner)) continue;
+    const task = colocatedTask(world, cluster, partner, slot);
+    if (typeof task === "string" || task.nodeId === undefined || task.nodeId === to) continue;
+    if (cluster.sidecarsOf(task.serviceId).some((sidecar) => sidecar.service.id === service.id)) continue;
+    return `${service.name} must run with ${partner} (x-davit.with), which is on ${nodeName(state, task.nodeId)}: move ${partner} first, for example with a constraint`;
+  }
+  return undefined;
+}
+
 /** After a restore of the coordinator, a node that returns may have an old copy of which davit does not know yet. */
-function unlistedReason({ state }: World, nodeName: string): string | undefined {
+function unlistedReason({ state }: World, node: string): string | undefined {
   const [cluster] = state.cluster.values();
-  const isUnlisted = cluster?.unreportedHosts?.some(({ name }) => name === nodeName) === true;
+  const isUnlisted = cluster?.unreportedHosts?.some(({ name }) => name === node) === true;
   return isUnlisted ? "davit has not listed its volumes yet" : undefined;
 }

@@ -20,7 +20,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
-import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
+import { bestNodeFor, partnerProblem, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
@@ -69,7 +69,8 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     for (const item of volumes) checkNoRestore(state, item, targetNode.id, prefix);
     for (const item of [sourceNode, targetNode]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
-    const reason = targetNodeProblem(world, nowMs, volumeIds, targetNode.id);
+    const reason =
+      targetNodeProblem(world, nowMs, volumeIds, targetNode.id) ?? partnerProblem(world, volumes, targetNode.id);
     if (reason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${reason}`, {
         hint: "davit service explain SERVICE shows what its tasks need",
@@ -128,7 +129,7 @@ function chooseTargetNode(
   // Never choose a node with stale data automatically: that data may contain writes that exist nowhere else.
   const oldNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
   const exclusionOf = (id: NodeId): string | undefined =>
-    oldNodeIds.includes(id) ? OLD_COPY_REASON : unsuitableNodes?.get(id);
+    oldNodeIds.includes(id) ? OLD_COPY_REASON : (unsuitableNodes?.get(id) ?? partnerProblem(world, volumes, id));
   // The node with the volumes' backups is the last choice, because one disk failure would then destroy both.
   const hasBackups = (id: NodeId): boolean =>
     volumes.some(({ id: volumeId, backup }) =>

@@ -9,6 +9,7 @@ import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 import { listsOf } from "../../../fakes/pins.ts";
+import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 
 function withVolumes(name: string, ...volumes: readonly string[]): ServiceSpec {
   const service = serviceOf("shop", name, { replicas: 1, volume: "data" });
@@ -51,4 +52,23 @@ test("after `volume forget`, a service that mounts only that volume does not tak
   const volume = findByNameOrId("volume", world.state.volume.values(), "data");
   expect(nodesOfPins(shop)).toEqual(["", shop.dataNode]);
   expect(planEmptyStart(world.world(), world.nowMs, volume)?.nodeId).toBe(shop.dataNode);
+});
+
+test("a move is refused if `x-davit.with` would keep the service from its data, unless the partner moves too", () => {
+  const moveWith = (partner: ServiceSpec) => {
+    const shop = new Shop();
+    const db = serviceOf("shop", "db", { replicas: 1, volume: "data" });
+    const follower = withVolumes("web", "logs");
+    const placement = { ...follower.template.placement, with: partner.name };
+    shop.run(
+      deployStack(stackOf("shop", [db, partner, { ...follower, template: { ...follower.template, placement } }])),
+    );
+    shop.settle();
+    const { nodeId } =
+      shop.world.state.task.values().find(({ volumes }) => volumes.includes("logs")) ?? expect.fail("no task");
+    const node = [...shop.world.state.node.values()].find(({ id }) => id !== nodeId)?.name;
+    return () => shop.run(moveVolume({ ref: "logs", node, worldOf: (state) => ({ ...shop.world.world(), state }) }));
+  };
+  expect(moveWith(serviceOf("shop", "cache", { replicas: 1 }))).toThrow("shop_web must run with shop_cache");
+  expect(moveWith(withVolumes("cache", "logs"))).not.toThrow();
 });
