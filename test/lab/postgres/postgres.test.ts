@@ -86,6 +86,12 @@ test("when a replica's host dies, writes continue within 25 s and the check fail
   await lab.crash(roles.replica);
   await expectNoLoss(writer, "replica dies", REPLICA_LOSS_MS);
   await database.cluster.until("a coordinator is the primary", ({ primary }) => lab.isOn(primary ?? ""));
+  const replicas = () => database.davit("exec pg patronictl list");
+  await waitUntil(
+    "the leader has given the replica up",
+    WAIT_MS,
+    async () => (await replicas()).split("streaming").length === 2,
+  );
   await expect(database.davit("job run postgres_check")).rejects.toThrow("exit code 1");
   expect(await database.davit("job logs postgres_check")).toContain("Two replicas must stream");
 });
