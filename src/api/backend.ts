@@ -222,7 +222,7 @@ export interface Backend {
   /** Returns the old copies in `names` that have not changed, and whose files the current data still mostly has. */
   continuedOldCopies(oldNodeId: NodeId, currentNodeId: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Returns the volumes in `names` that the node does not have. */
-  missingVolumes(id: NodeId, names: readonly string[]): Promise<readonly string[]>;
+  missingVolumes(id: NodeId, names: readonly string[], also?: "or empty"): Promise<readonly string[]>;
   /** Reads the data of a volume on a node as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   listFiles(id: NodeId, volume: Volume): Promise<readonly ListedFile[]>;

@@ -16,6 +16,8 @@ import { recoveryAdvice } from "../core/volumes/data-advice.ts";
 import { addDataHostCommand } from "../core/facts/add-again.ts";
 import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
+import { earlierDataNodesOf } from "../core/facts/removed-volumes.ts";
+import { targetNodeProblem } from "../core/place/volume-move.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
 export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Task | undefined): string | undefined {
@@ -69,6 +71,12 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const { id } = volume;
   const blocker = volumeBlockReason(state, volume);
   if (blocker !== undefined) return blocker.hint;
+  const earlier = earlierDataNodesOf(state, volume).flatMap((nodeId) => state.node.get(nodeId) ?? []);
+  if (
+    earlier.length > 0 &&
+    !earlier.some(({ id: nodeId }) => targetNodeProblem(world, nowMs, [id], nodeId) === undefined)
+  )
+    return `the service gets the data under the name ${volume.name} on ${earlier.map(({ name }) => name).join(" or ")}, so let it run there; davit volume move can take the data elsewhere afterwards. To start empty instead, run davit volume forget ${volume.name}`;
   const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);

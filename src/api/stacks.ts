@@ -25,7 +25,7 @@ import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
-import { existingDataWarning, findExistingData } from "./volumes/existing-data.ts";
+import { existingDataWarning, findExistingData, withExistingData } from "./volumes/existing-data.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -104,7 +104,11 @@ function deployHandler(
         existingData.map(({ volume }) => volume),
       ),
     );
-    const { command, warnings: imageWarnings } = await withImageDigests(backend, guardedDeploy, query.pull);
+    const { command, warnings: imageWarnings } = await withImageDigests(
+      backend,
+      withExistingData(existingData, guardedDeploy),
+      query.pull,
+    );
     const warnings = [...imageWarnings, ...existingData.map(existingDataWarning)];
     if (query.dryRun === true) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);

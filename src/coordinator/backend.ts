@@ -169,7 +169,7 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
     continuedOldCopies: (oldId, currentId, names) =>
       input.volumes.findContinued(nodeOf(input, oldId), nodeOf(input, currentId), names),
-    missingVolumes: (id, names) => findMissingVolumes(input.volumeStore, nodeOf(input, id), names),
+    missingVolumes: (id, ...query) => findMissingVolumes(input.volumeStore, nodeOf(input, id), ...query),
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
     listFiles: (id, volume) => input.volumes.listFiles(nodeOf(input, id), volume.name),

@@ -612,16 +612,43 @@ test("after `volume rm --keep-data`, a preview stack with that volume is refused
   await expect(backend.mutate(withLifetime(stack, 60_000, deployStack(stack)))).rejects.toThrow(
     "there is data under the name",
   );
-  expect(JSON.stringify(await deploy(client, stack))).toContain("davit volume use shop_data --node n1");
+  expect(JSON.stringify(await deploy(client, stack))).toContain("so it runs only on n1");
 });
 
-test("the deployment that creates a volume warns if a node already has a Docker volume of that name", async () => {
+test.each(["n1", "n2"])("a new volume gets the data of a Docker volume of that name on %s", async (node) => {
+  const { backend, client } = await serve();
+  for (const name of ["n1", "n2"]) join(backend, name);
+  backend.foreignVolumes.set(node, ["shop_data"]);
+  const stack = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  expect(JSON.stringify(await deploy(client, stack))).toContain(
+    `already exists on ${node}. The service gets that data`,
+  );
+  backend.run(10_000);
+  const { nodes, otherDataOn } = await client("GET /v1/volumes/{ref}", { ref: "shop_data" });
+  expect([nodes, otherDataOn]).toEqual([[node], undefined]);
+  expect(JSON.stringify(await deploy(client, stack))).not.toContain("already exists");
+});
+
+test("a service waits for the node with a Docker volume of its volume's name, until the user lets it start empty", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);
   backend.foreignVolumes.set("n2", ["shop_data"]);
-  const stack = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
-  expect(JSON.stringify(await deploy(client, stack))).toMatch(/already exists on n2\..*use shop_data --node n2/);
-  expect(JSON.stringify(await deploy(client, stack))).not.toContain("already exists");
+  backend.model.availability(asId("n2"), "pause");
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
+  backend.run(60_000);
+  const cli = new Harness({ client });
+  await cli.run("status");
+  expect(backend.model.running("shop_store")).toEqual([]);
+  expect(cli.stdout.replaceAll(/\s+/g, " ")).toMatch(
+    /its data is on n2, which is paused.*instead, run davit volume forget shop_data/,
+  );
+  expect(await cli.run("volume", "forget", "shop_data"), cli.stderr).toBe(0);
+  backend.model.availability(asId("n2"), "active");
+  backend.run(10_000);
+  expect(await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).toMatchObject({
+    nodes: ["n1"],
+    otherDataOn: ["n2"],
+  });
 });
 
 test("a preview's removal keeps a volume whose name had data on another node than the task's", async () => {

@@ -1,7 +1,7 @@
-// Finds the new volumes of a deployment whose name a Docker volume on a node already has, such as one from Docker
-// Compose. The scheduler does not know of that data: a task gets it only if it is placed on the same node, and starts
-// with an empty volume anywhere else.
+// Finds the new volumes of a deployment whose name a Docker volume with files already has on a node, such as one from
+// Docker Compose. Their services get that data, instead of starting empty on another node.
 
+import type { Command } from "../../core/commands/command.ts";
 import { keptDataWarning } from "../../core/commands/volumes/kept-volumes.ts";
 import { volumeExists } from "../../core/facts/removed-volumes.ts";
 import { uncopyableReason } from "../../core/facts/volume-transfers.ts";
@@ -9,6 +9,9 @@ import type { Node } from "../../core/model/records.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
+import { observe } from "../../core/volumes/observe.ts";
+import { pinOf } from "../../core/facts/copies.ts";
+import { putPin } from "../../core/volumes/copy-list.ts";
 
 /** A node whose Docker hangs must not hold up a deployment for long. */
 const ANSWER_TIMEOUT_MS = 3_000;
@@ -17,7 +20,7 @@ const ANSWER_TIMEOUT_MS = 3_000;
 export type ExistingData = {
   readonly volume: string;
   readonly dockerVolume: string;
-  readonly nodes: readonly string[];
+  readonly nodes: readonly Node[];
 };
 
 /** Call it before the deployment, because its tasks create Docker volumes with these names. */
@@ -40,15 +43,36 @@ export async function findExistingData(
   const found = await Promise.all(nodes.map((node) => volumesOn(deps, actor, node, names)));
   return candidates.flatMap((candidate) => {
     const withData = nodes.filter((_, index) => found[index]?.includes(candidate.dockerVolume));
-    return withData.length === 0 ? [] : { ...candidate, nodes: withData.map(({ name }) => name).sort() };
+    return withData.length === 0 ? [] : { ...candidate, nodes: withData };
   });
 }
 
-export function existingDataWarning({ dockerVolume: name, nodes }: ExistingData): string {
-  return `a Docker volume ${name} already exists on ${nodes.join(", ")}. A task there gets its data, and on another node the volume starts empty. To use that data, run davit volume use ${name} --node ${nodes.length === 1 ? nodes.join() : "NODE"} once the service has started`;
+/** Lists the data as foreign copies of the volumes that the command creates. */
+export function withExistingData<Result>(existing: readonly ExistingData[], command: Command<Result>): Command<Result> {
+  return (state, context) => {
+    const outcome = command(state, context);
+    const pins = outcome.changes.flatMap((change) => {
+      if (change.op !== "put" || change.kind !== "volume" || state.volume.has(change.record.id)) return [];
+      const { id, name } = change.record;
+      const nodeIds = existing.find(({ dockerVolume }) => dockerVolume === name)?.nodes.map((node) => node.id);
+      return nodeIds === undefined ? [] : putPin(observe(pinOf(state, id), { kind: "foreign", nodeIds }));
+    });
+    return { ...outcome, changes: [...outcome.changes, ...pins] };
+  };
 }
 
-/** Returns those of the volumes that the node has, or none if it does not answer in time. */
+export function existingDataWarning({ volume, dockerVolume: name, nodes }: ExistingData): string {
+  const names = nodes.map((node) => node.name).sort();
+  const start = `a Docker volume ${name} already exists on ${names.join(", ")}`;
+  const use = `davit volume use ${name} --node ${names.length === 1 ? names.join() : "NODE"}`;
+  if (volume !== name)
+    return `${start}. Only a task there gets its data. To use that data, run ${use} once the service has started`;
+  return names.length === 1
+    ? `${start}. The service gets that data, and runs there`
+    : `${start}. The service gets the data of one of them. To choose, run ${use}`;
+}
+
+/** Returns those of the volumes that have files on the node, or none if it does not answer in time. */
 function volumesOn(
   { backend, options, nodeStreamLimits }: ApiDependencies,
   actor: Actor,
@@ -58,7 +82,7 @@ function volumesOn(
   const { promise, resolve } = Promise.withResolvers<readonly string[]>();
   const timer = options.clock.after(ANSWER_TIMEOUT_MS, () => resolve([]));
   void nodeStreamLimits
-    .during(actor, node, () => backend.missingVolumes(node.id, names))
+    .during(actor, node, () => backend.missingVolumes(node.id, names, "or empty"))
     .catch(() => names)
     .then((missing) => resolve(names.filter((name) => !missing.includes(name))));
   return promise.finally(() => timer.cancel());

@@ -35,9 +35,11 @@ export async function findMissingVolumes(
   store: Pick<VolumeStoreClient, "list">,
   node: Node,
   names: readonly string[],
+  also?: "or empty",
 ): Promise<readonly string[]> {
   const inventory = await store.list(node);
-  if (inventory !== undefined) return names.filter((name) => !inventory.has(name));
+  if (inventory !== undefined)
+    return names.filter((name) => !inventory.has(name) || (also && inventory.get(name)?.isEmpty));
   throw new DavitError("not_supported", `the agent of ${node.name} is too old to list volumes`, {
     hint: "run davit upgrade, then try again",
   });

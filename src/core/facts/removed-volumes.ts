@@ -1,10 +1,12 @@
 // Finds what is left of removed volumes: their kept data, and the versions that mount them. The tasks of such a version
 // would get an empty volume, or whichever Docker volume has that name on their node, without a record of it. Pure.
 
-import type { ServiceVersion } from "../model/records.ts";
+import type { NodeId } from "../model/ids.ts";
+import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { RemovedVolumeWithData } from "../model/volume-pin.ts";
+import { holdersOf, nodesWith, pinOf } from "./copies.ts";
 
 /** Returns the name of a volume that the version mounts, and that has been removed. */
 export function removedVolumeOf({ volume }: State, version: ServiceVersion | undefined): string | undefined {
@@ -17,6 +19,17 @@ export function removedVolumeOf({ volume }: State, version: ServiceVersion | und
 export function keptDataOf(state: State, name: string): RemovedVolumeWithData | undefined {
   const [cluster] = state.cluster.values();
   return cluster?.removedVolumesWithData?.find((kept) => kept.name === name);
+}
+
+/**
+ * For a volume that has never had data: returns the nodes with data under its name, one of which its first task must
+ * get. That is the newest data of a removed volume, or else a foreign volume.
+ */
+export function earlierDataNodesOf(state: State, { id, name }: Volume): readonly NodeId[] {
+  const pin = pinOf(state, id);
+  if (holdersOf(pin).length > 0 || (pin.lineage ?? pin.hasReplacedData ?? pin.wasResetToEmpty) !== undefined) return [];
+  const nodeIds = keptDataOf(state, name)?.nodeIds.slice(0, 1) ?? nodesWith(pin, "foreign");
+  return nodeIds.filter((nodeId) => state.node.has(nodeId));
 }
 
 export function volumeExists(state: State, name: string): boolean {

@@ -17,6 +17,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { NodeAddresses } from "./node-addresses.ts";
 import { templateKeyOf, type NodeUsage, type PinnedVolume, type TaskCounts } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
+import { earlierDataNodesOf } from "../facts/removed-volumes.ts";
 
 /** A node ranks last for a service version after this many failed attempts within FAILURE_WINDOW_MS. */
 const FAILURE_THRESHOLD = 3;
@@ -424,6 +425,7 @@ export class ClusterUsage {
     { serviceId, slot }: Pick<PlacementRequest, "serviceId" | "slot">,
   ): readonly NodeId[] {
     const nodeIds = dataNodesOf(pin);
+    if (nodeIds.length === 0) return earlierDataNodesOf(this.#state, pin.volume);
     if (slot === undefined || tiedNodesOf(pin).length < 2) return nodeIds;
     const previous = this.tasksInSlot(serviceId, slot)
       .filter(({ nodeId, volumes }) => volumes.includes(pin.volume.name) && nodeIds.some((id) => id === nodeId))

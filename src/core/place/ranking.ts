@@ -13,8 +13,6 @@ import { companionScores, networkFolderScores, peerScores } from "./host-scores.
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { type NodeUsage, reservedFraction, type Score } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
-import { keptDataOf } from "../facts/removed-volumes.ts";
-import { dataNodesOf } from "../facts/copies.ts";
 
 type Strategy = (context: SchedulingContext) => readonly Score[];
 
@@ -41,7 +39,6 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
   const hasPreferences = [...affinityRules.affinity, ...affinityRules.antiAffinity].some(({ required }) => !required);
   const servicesNeedingNodes = constrainedServices(context);
   return [
-    ...keptDataScores(context),
     ...networkFolderScores(context),
     failureScore,
     ...conditionScores(cluster),
@@ -65,19 +62,6 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
     ...companionScores(context),
     ...STRATEGIES[placement.strategy ?? "spread"](context),
   ];
-}
-
-/** A new volume would start empty anywhere but on the node where a removed volume of its name has left its newest data. */
-function keptDataScores({ world, pins }: SchedulingContext): readonly Score[] {
-  return pins.flatMap((pin) => {
-    const { volume } = pin;
-    const kept = keptDataOf(world.state, volume.name);
-    if (kept === undefined || dataNodesOf(pin).length > 0) return [];
-    return {
-      name: `lacks the old data of ${volume.name}`,
-      scoreOf: ({ node }) => Number(node.id !== kept.nodeIds[0]),
-    };
-  });
 }
 
 /**

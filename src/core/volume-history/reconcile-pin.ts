@@ -129,7 +129,7 @@ function isPlacedOnLeftoverData(pin: VolumePin, copies: readonly DataCopy[]): bo
   return copies.some(({ nodeId, history }) => copyOn(pin, nodeId, "current") && history && history.role !== "primary");
 }
 
-/** Marks a new volume that has not got the data which `davit volume rm --keep-data` left, even if that data's node is down. */
+/** Marks a new volume that has not got the contents of the removed one, as when the node with that data was removed. */
 function withKeptDataChecked(state: State, { name }: Volume, pin: VolumePin): VolumePin {
   const { nodeIds: [keptNodeId] = [], wasResetToEmpty } = keptDataOf(state, name) ?? {};
   const nodeIds = nodesWith(pin, "current");
@@ -161,14 +161,15 @@ function withForeignCopies(
   // A second copy that davit 0.2.0 has made can be unmarked too.
   const replica = volumeReplicaOf(state, id);
   const ownNodeIds = [...holdersOf(pin), ...(replica?.snapshotAtMs === undefined ? [] : [replica.nodeId])];
-  // A task gets whatever its node has if the volume has no data yet, or if each node has its own.
-  if (ownNodeIds.length === 0 || isMountedByGlobalService(state, volume)) return discard(pin, "foreign");
+  if (isMountedByGlobalService(state, volume)) return discard(pin, "foreign");
+  // For a volume without data, a deployment has named the foreign volumes on which it may start.
+  const candidates = ownNodeIds.length === 0 ? previous : [...state.node.values()].map((node) => node.id);
   const isForeign = (nodeId: NodeId): boolean =>
     inventories.has(nodeId)
       ? inventories.get(nodeId)?.get(name)?.unmarked?.isEmpty === false
       : previous.includes(nodeId);
-  const nodeIds = [...state.node.values()]
-    .flatMap((node) => (!ownNodeIds.includes(node.id) && isForeign(node.id) ? node.id : []))
+  const nodeIds = candidates
+    .filter((other) => state.node.has(other) && !ownNodeIds.includes(other) && isForeign(other))
     .sort();
   for (const node of nodeIds.flatMap((nodeId) => (previous.includes(nodeId) ? [] : nodeName(state, nodeId)))) {
     const message = `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead, run davit volume use ${name} --node ${node}`;

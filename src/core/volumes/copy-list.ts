@@ -1,6 +1,6 @@
 // Keeps the list of a volume's copies in one form, for the four functions that change it, and saves the result. Pure.
 
-import { holdersOf } from "../facts/copies.ts";
+import { holdersOf, nodesWith } from "../facts/copies.ts";
 import type { Lineage } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
@@ -11,7 +11,7 @@ const ROLES: readonly Copy["role"][] = ["current", "inactive", "foreign", "unche
 
 /** Returns a change that saves the pin, or deletes it if it says nothing. */
 export function putPin(pin: VolumePin): Extract<Change, { kind: "volumePin" }> {
-  return holdersOf(pin).length === 0 && pin.conflict === undefined
+  return nodesWith(pin, "current", "inactive", "foreign").length === 0 && pin.conflict === undefined
     ? { op: "delete", kind: "volumePin", id: pin.id }
     : { op: "put", kind: "volumePin", record: pin };
 }

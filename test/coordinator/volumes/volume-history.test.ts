@@ -1112,7 +1112,7 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   });
 });
 
-test("a volume that starts empty while the node with its kept data is down is marked, also after another removal", async () => {
+test("a service waits for the node with its kept data, and is marked once it starts empty, also after another removal", async () => {
   const cluster = await started();
   const removeAndDeploy = async (): Promise<string> => {
     await cluster.run(removeService({ ref: "shop_db" }));
@@ -1122,12 +1122,16 @@ test("a volume that starts empty while the node with its kept data is down is ma
     const stack = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "data" })]);
     const { warnings } = cluster.shop.run(deployStack(stack));
     await cluster.wait();
-    await cluster.write("new");
-    expect(cluster.view()).toMatchObject({ nodes: ["n2"], isForgotten: true });
     return warnings.join();
   };
-  expect(await removeAndDeploy()).toContain("n1 takes no tasks now, so the volume starts EMPTY");
-  expect(await removeAndDeploy()).toContain("gets that data if it can run on n2");
+  expect(await removeAndDeploy()).toContain("runs only on n1");
+  expect(cluster.view().nodes).toEqual([]);
+  await cluster.run(abandonVolumeData({ ref: "data", isConnected: (id) => id !== "n1" }));
+  await cluster.write("new");
+  expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], isForgotten: true });
+  expect(await removeAndDeploy()).toContain("runs only on n2");
+  expect(await cluster.write("newer")).toEqual(["new", "newer"]);
+  expect(cluster.view()).toMatchObject({ nodes: ["n2"], isForgotten: true });
 });
 
 test("a service starts on the node with its kept data, even if it gets its first task much later", async () => {
@@ -1151,9 +1155,9 @@ test("a volume that is deployed again after `volume rm --keep-data` does not sta
   await cluster.run(removeVolume("data"));
   cluster.shop.world.availability(asId("n2"), "pause");
   cluster.shop.deploy();
-  await expect(cluster.write("lost")).rejects.toThrow("is old data");
+  await expect(cluster.write("lost")).rejects.toThrow("its data is on n2, which is paused");
   cluster.shop.world.availability(asId("n2"), "active");
-  // The model's agent starts every task, which records the volume as created. A real one has refused it.
+  // davit 0.3.0 placed the task on the node with the old data, whose agent refused it.
   const id = asId<"volume">(cluster.view().id);
   cluster.shop.world.state.volumePin.set(id, pinFrom({ id, nodeIds: [asId("n1")] }));
   await cluster.wait();
@@ -1186,6 +1190,7 @@ test("when a volume starts empty after `volume rm --keep-data`, the data left on
   await cluster.run(removeVolume("data"));
   cluster.shop.world.availability(asId("n1"), "pause");
   cluster.shop.deploy();
+  await cluster.run(abandonVolumeData({ ref: "data", isConnected: () => true }));
   expect(await cluster.write("new")).toEqual(["new"]);
   expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], isForgotten: true });
 });

@@ -59,7 +59,7 @@ test("each replica keeps its own volume across an update, a reboot, scaling down
   for (const node of cluster.nodes) expect(await lab.on(node, "docker volume ls -q")).not.toContain("own_data");
 }, 600_000);
 
-test("davit warns when a service replica starts with an empty volume although `volume rm --keep-data` left its data, and `volume prune` keeps that data", async () => {
+test("a replica waits for the data that `volume rm --keep-data` left, and `volume prune` keeps that data after `volume forget`", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "kept");
   const db = { image: stack.image("v1"), command: COMMAND, volumes: ["data:/data"], stop_grace_period: "0s" };
@@ -71,6 +71,9 @@ test("davit warns when a service replica starts with an empty volume although `v
   await coordinator.must(["volume", "rm", "kept_data.1", "--keep-data"]);
   await coordinator.must(["node", "pause", home]);
   const scaled = await coordinator.cli(["service", "scale", "kept_db=1"]);
+  expect(scaled.exitCode).not.toBe(0);
+  await coordinator.must(["volume", "forget", "kept_data.1", "--yes"]);
+  await stack.untilHealthy("db", 1);
   await coordinator.must(["node", "activate", home]);
   expect(scaled.stderr).toContain(`kept_data.1 was removed without its data, which is still on ${home}`);
   await waitUntil("the kept data is listed", 120_000, async () => (await inspect()).lastUsed !== undefined);

@@ -277,8 +277,8 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a service starts on any node although one has its kept data",
-    in: "scoresOf",
-    find: "...keptDataScores(context),",
+    in: "earlierDataNodesOf",
+    find: "keptDataOf(state, name)?.nodeIds.slice(0, 1) ?? ",
     replace: "",
     test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "starts on the node with its kept data" },
   },

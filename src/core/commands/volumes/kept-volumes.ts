@@ -1,8 +1,7 @@
-// Remembers the volumes that were removed while their data stayed on the nodes. Such data is called "kept data". A
-// later volume with the same name gets that data only on the same node, so placement prefers that node. On any other
-// node the volume starts empty. So davit also warns when the user deploys or scales the service. Pure.
+// Remembers the volumes that were removed while their data stayed on the nodes. A later volume with the same name gets
+// that data: its services start on that node, or wait for it. Pure.
 
-import { clusterOf, nodeName, isNodeAway } from "../../facts/nodes.ts";
+import { clusterOf, nodeName } from "../../facts/nodes.ts";
 import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type ServiceSpec, isNodeLocalVolume } from "../../model/service-spec.ts";
@@ -55,17 +54,10 @@ export function nodesWithKeptData(state: State, name: string): readonly string[]
 
 /** Returns the warning for a new volume whose name has kept data, or undefined if there is none. */
 export function keptDataWarning(state: State, name: string): string | undefined {
-  const nodeIds = keptDataOf(state, name)?.nodeIds ?? [];
-  const nodes = nodeIds.map((id) => nodeName(state, id));
+  const nodes = (keptDataOf(state, name)?.nodeIds ?? []).map((id) => nodeName(state, id));
   const [node] = nodes;
   if (node === undefined || volumeExists(state, name)) return undefined;
-  const isAvailable = nodeIds
-    .slice(0, 1)
-    .every((id) => state.node.get(id)?.availability === "active" && !isNodeAway(state, id));
-  const outlook = isAvailable
-    ? `The service gets that data if it can run on ${node}. On another node the volume starts empty`
-    : `${node} takes no tasks now, so the volume starts EMPTY on another node`;
-  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. ${outlook}; davit volume use ${name} --node ${node} then takes the service to the data`;
+  return `an earlier volume ${name} was removed without its data, which is still on ${nodes.join(", ")}. The service gets that data, so it runs only on ${node}. To start empty instead, run davit volume forget ${name}`;
 }
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */

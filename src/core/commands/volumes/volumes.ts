@@ -14,7 +14,7 @@ import {
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
-import { checkNotBlocked, unknownHostsThatMayHaveData } from "../../facts/blocked-volumes.ts";
+import { checkNotBlocked, hasRecordedData, unknownHostsThatMayHaveData } from "../../facts/blocked-volumes.ts";
 import { isOnlyReplicaLeft, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
@@ -42,6 +42,7 @@ import { discard } from "../../volumes/discard.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { earlierDataNodesOf, keptDataOf } from "../../facts/removed-volumes.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
@@ -255,7 +256,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
         : cancelDeletionOn(state, volume.name, { nodeId: node.id, isConnected: isConnected(node.id) }, prefix);
     const isAlreadyDone =
       deepEqual(nodesWith(pin, "current"), node === undefined ? [] : [node.id]) &&
-      createdNodesOf(pin).length === 0 &&
+      [...createdNodesOf(pin), ...earlierDataNodesOf(state, volume)].length === 0 &&
       pin.conflict === undefined &&
       !isOnlyReplicaLeft(state, volume.id) &&
       (node === undefined || pin.hasReplacedData === true);
@@ -368,7 +369,12 @@ export function switchData(
   volume: Volume,
   { targetNodeId, generation, nowMs, isKnownToHaveData, isInformedChoice = false, isPartOfRestore }: DataSwitch,
 ): void {
-  const pin = pinOf(state, volume.id);
+  // What a removed volume has left under this name is old data from now on.
+  const keptNodeIds = hasRecordedData(state, volume.id) ? [] : (keptDataOf(state, volume.name)?.nodeIds ?? []);
+  const pin = observe(pinOf(state, volume.id), {
+    kind: "inactive",
+    nodeIds: keptNodeIds.filter((id) => state.node.has(id)),
+  });
   const current = nodesWith(pin, "current");
   const target = targetNodeId === undefined ? [] : [targetNodeId];
   const choice = { generation, isPresent: isKnownToHaveData };
