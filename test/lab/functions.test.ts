@@ -18,6 +18,7 @@ import { LabStack } from "./stack.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const WAIT_MS = 60_000;
+const CLIENTS_PER_NODE = 200;
 /** How many answers in a row must come from one version. */
 const ANSWERS_IN_A_ROW = 1_000;
 const FAULTY = `const kept = [];
@@ -123,19 +124,21 @@ test("the example function with npm packages is updated and rolled back under lo
   onTestFinished(() => loadClient.stop());
   const startMs = performance.now();
   const rate = (): number => (loadClient.entries.length * 1_000) / (performance.now() - startMs);
-  // Up to 1,500 requests per second. With few clients, a busy machine gets fewer requests instead of long queues.
+  // Up to 1,500 requests per second. A busy machine gets long queues, and must still answer every request.
   for (const node of cluster.nodes)
     loadClient.startRequests(
       { address: lab.ip(node), port: 443, host: "quotes.test", path: "/quote?kg=2", ca },
       "kept",
-      10,
-      20,
+      CLIENTS_PER_NODE,
+      400,
     );
   const untilAll = (cents: number): Promise<number> =>
     waitUntil(`all answers say ${cents}`, WAIT_MS, () => {
       const last = loadClient.entries.slice(-ANSWERS_IN_A_ROW);
       return last.filter(({ body }) => body === `{"cents":${cents},"currency":"EUR"}`).length === ANSWERS_IN_A_ROW;
     });
+  const connected = (): number => loadClient.entries.filter(({ isFirst }) => isFirst).length;
+  await waitUntil("all clients have connected", WAIT_MS, () => connected() >= CLIENTS_PER_NODE * cluster.nodes.length);
   await untilAll(240);
   writeFileSync(join(cwd, "quotes.ts"), readFileSync(join(cwd, "quotes.ts"), "utf8").replace("= 120", "= 150"));
   expect(await davit("deploy")).toContain("code of quotes.ts changed");

@@ -32,6 +32,11 @@ export type Entry = {
 };
 
 const ANSWER_TIMEOUT_MS = 20_000;
+/**
+ * Bun continues five TLS handshakes in each turn of its event loop, the newest first. If hundreds began at once on a busy
+ * machine, the oldest would time out here although the server has answered them.
+ */
+const HANDSHAKES = 5;
 const UPLOAD = Buffer.alloc(256 * 1024, "x");
 
 type Answer = { readonly status: number; readonly body: string; readonly isKept: boolean };
@@ -149,6 +154,8 @@ export class LoadClient {
   endedKept = 0;
   #isStopped = false;
   readonly #work: Promise<void>[] = [];
+  /** The last connection that was asked for in each queue of handshakes. */
+  readonly #handshakes: Promise<unknown>[] = Array.from({ length: HANDSHAKES }, () => Promise.resolve());
 
   /** Starts `clients` request loops. Each waits `pauseMs` between its requests. */
   startRequests(target: LoadTarget, kind: "kept" | "new" | "upload", clients: number, pauseMs = 0): void {
@@ -174,6 +181,13 @@ export class LoadClient {
     return this.entries.filter((entry) => entry.kind === kind).length;
   }
 
+  #open(target: LoadTarget): Promise<Connection> {
+    if (target.ca === undefined) return Connection.open(target);
+    const opened = Promise.resolve(this.#handshakes.shift()).then(() => Connection.open(target));
+    this.#handshakes.push(opened.catch(() => undefined));
+    return opened;
+  }
+
   async #requestLoop(target: LoadTarget, kind: "kept" | "new" | "upload", pauseMs: number): Promise<void> {
     let connection: Connection | undefined;
     let isFirst = true;
@@ -186,7 +200,7 @@ export class LoadClient {
       }
       isFirst = connection === undefined;
       try {
-        connection ??= await Connection.open(target);
+        connection ??= await this.#open(target);
         const isUpload = kind === "upload";
         const answer = await connection.ask(target, isUpload ? "POST" : "GET", isKept, isUpload ? UPLOAD : undefined);
         const body = answer.body;
