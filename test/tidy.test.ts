@@ -231,6 +231,7 @@ describe("style", () => {
     ["a comparison of protocol versions", "src/cli/planted.ts", `${HEADER}const a = version.protocol >= 9;\n`],
     ["a retired word for data in a message", "src/api/planted.ts", `${HEADER}const a = "n1 has an old copy";\n`],
     ["a retired word for data in the manual", "docs/planted.md", "The volume is on hold.\n"],
+    ["another writer of a volume's copies", "src/api/planted.ts", `${HEADER}const a = { ...pin, copies: [] };\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

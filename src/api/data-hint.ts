@@ -1,6 +1,5 @@
 // Builds the hint for a task that cannot run because its volume's data is unavailable. The task cannot move to another
-// node, so the usual hints about placement and lost nodes would mislead. A volume's pin (`volumePin`) records which
-// nodes have its data and which have outdated copies. Pure.
+// node, so the usual hints about placement and lost nodes would mislead. Pure.
 
 import { folderTiesOf, leavingAdvice, nodeOfPin, type TiedTask, unpinnedLine } from "../core/facts/host-folders.ts";
 import { volumeNames } from "../core/facts/per-replica-volumes.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { completeTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
-import { keepData, recordDataDeleted } from "../../src/core/commands/volumes/volume-deletions.ts";
+import { recordDataDeleted } from "../../src/core/commands/volumes/volume-deletions.ts";
 import { importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -10,6 +10,7 @@ import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
+import { keepData } from "../../src/core/commands/volumes/delayed-deletions.ts";
 
 /** The volume was created on n1 and has moved to n2. */
 async function serveMovedVolume() {

@@ -2,6 +2,7 @@
 
 import type { Source } from "./sources.ts";
 import { isCode } from "./sources.ts";
+import { discard } from "../../src/core/volumes/discard.ts";
 
 const MAX_HEADER_LINES = 8;
 /** APIs that core must not use. It receives time, randomness and facts about the machine as values. */
@@ -150,6 +151,11 @@ export const RULES: readonly Rule[] = [
     "asks `supports` instead of comparing protocol versions",
     /[pP]rotocol (\?\?|=) 1\b|[pP]rotocol\)? [<>]=? (?!HANDSHAKE_VERSION|b\.protocol)|\bFIRST_PROTOCOL/,
     sourceExcept("src/core/model/features.ts"),
+  ),
+  never(
+    "changes a volume's copies only with `observe`, `makeCurrent`, `discard` and `renameNode`",
+    /\b(withCopies|mapCurrent|withTie|withLineage)\b|\.\.\.pin, copies\b/,
+    (path) => /^src\/(?!core\/volumes\/(copy-list|observe|make-current|discard)\.ts$)/.test(path),
   ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(

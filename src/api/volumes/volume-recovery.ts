@@ -8,7 +8,6 @@ import { findByNameOrId } from "../../core/commands/resolve.ts";
 import { planEmptyStart } from "../../core/commands/volumes/empty-start.ts";
 import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume-replica.ts";
 import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
-import { cancelWaitingDeletions, waitingDeletionsOf } from "../../core/commands/volumes/volume-deletions.ts";
 import { nodeSupports } from "../../core/model/features.ts";
 import { volumesToSwitch } from "../../core/volumes/volume-groups.ts";
 import { importVolume, resolveImportTarget } from "../../core/commands/volumes/volume-transfers.ts";
@@ -24,6 +23,7 @@ import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { switchesWithField, volumeView } from "./volume-views.ts";
+import { cancelWaitingDeletions, waitingDeletionsOf } from "../../core/commands/volumes/delayed-deletions.ts";
 
 export function recoveryHandlers(deps: ApiDependencies) {
   const { backend } = deps;

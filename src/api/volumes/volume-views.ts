@@ -16,7 +16,6 @@ import {
   runningTasksByVolume,
   servicesWithOldTasksUsing,
 } from "../../core/facts/volume-users.ts";
-import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/volume-deletions.ts";
 import { upgradeWaitReason } from "../../core/protocol/volume-operations.ts";
 import { otherVolumesToSwitch, sameMomentOf } from "../../core/volumes/volume-groups.ts";
 import { clusterOf, isNodeAway, nodeName } from "../../core/facts/nodes.ts";
@@ -25,7 +24,7 @@ import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
 import {
   hasEarlierData,
   oldCopiesOf,
-  staleDataNodesOf,
+  oldDataNodesOf,
   volumeReplicaOf,
   writesInOldCopiesOf,
 } from "../../core/facts/volume-replicas.ts";
@@ -43,6 +42,7 @@ import { toIsoTime, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
 import { withSetFields } from "../../core/model/set-fields.ts";
+import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/delayed-deletions.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
@@ -89,7 +89,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
   const pin = pinOf(state, id);
   const [ids, tied, foreign] = [nodesWith(pin, "current"), tiedNodesOf(pin), nodesWith(pin, "foreign")];
-  const oldNodeIds = staleDataNodesOf(state, volume);
+  const oldNodeIds = oldDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));

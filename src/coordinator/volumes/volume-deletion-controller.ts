@@ -3,18 +3,7 @@
 // if it has meanwhile become the only copy. The nodes are asked right before a deletion, because the coordinator's records
 // can be half a minute old.
 
-import {
-  cancelDeletionOfLastCopy,
-  deletionBlocker,
-  isEmptyOrReplaced,
-  keepData,
-  keepNewVolume,
-  mayBeNewVolume,
-  pinOfCurrentData,
-  recordDataDeleted,
-  recordDeletionFailure,
-  recordMountedByUser,
-} from "../../core/commands/volumes/volume-deletions.ts";
+import { recordDataDeleted, recordDeletionFailure } from "../../core/commands/volumes/volume-deletions.ts";
 import { isNodeAway } from "../../core/facts/nodes.ts";
 import { createdNodesOf, dataNodesOf, nodesWith } from "../../core/facts/copies.ts";
 import { changeSinceRequest, type FilesSince } from "../../core/facts/waiting-deletions.ts";
@@ -28,6 +17,16 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, slotsFor } from "./node-slots.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
+import {
+  cancelDeletionOfLastCopy,
+  deletionBlocker,
+  isEmptyOrReplaced,
+  keepData,
+  keepNewVolume,
+  mayBeNewVolume,
+  pinOfCurrentData,
+  recordMountedByUser,
+} from "../../core/commands/volumes/delayed-deletions.ts";
 
 export type VolumeDeletionControllerInput = {
   readonly slots: NodeSlots;

@@ -17,7 +17,7 @@ import {
   inventoryCacheKeys,
   withoutRecreatedVolumes,
 } from "../../core/volumes/inventory.ts";
-import { pendingRoleAssignments } from "../../core/volume-history/pending-roles.ts";
+import { pendingRoleAssignments } from "../../core/volumes/pending-roles.ts";
 import { reconcileInventories } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";

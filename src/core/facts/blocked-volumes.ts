@@ -65,31 +65,53 @@ function addCommandNote(state: State, names: readonly string[]): string {
   return host === undefined ? "" : `: ${addAgainCommand(host)}`;
 }
 
-function removedHostReason(state: State, { id }: Volume): VolumeBlockReason | undefined {
-  const [cluster] = state.cluster.values();
-  const names = removedHostNames(cluster?.unreportedHosts ?? [], id);
-  const { kind = "missing" } = state.volumePin.get(id)?.conflict ?? {};
-  if (names.length === 0 || kind !== "missing") return undefined;
-  return {
-    reason: `newer data may be on ${names.join(", ")}, which was removed before davit could compare the copies`,
-    hint: `add that host again${addCommandNote(state, names)}. If it is gone for good, run davit node confirm-dead ${names.length === 1 ? names.join() : "NODE"}`,
-  };
+/** Returns the hosts that must list their volumes, or be confirmed dead, before davit can tell where the newest data is. */
+function awaitedHostsOf(
+  state: State,
+  volume: Volume,
+): { cause: keyof typeof AWAITED_TEXTS; names: readonly string[] } | undefined {
+  const [{ nodesUnreportedSinceRestore, unreportedHosts = [] } = {}] = state.cluster.values();
+  if (nodesUnreportedSinceRestore !== undefined) return { cause: "restore", names: nodesUnreportedSinceRestore };
+  if (unreportedHosts.length === 0) return undefined;
+  const { conflict } = pinOf(state, volume.id);
+  const isNew = conflict === undefined && !hasRecordedData(state, volume.id);
+  // Such a node has just joined with the volumes of another cluster, or has not answered since a restore.
+  const unlisted = [...state.node.values()].filter(
+    ({ name, confirmedDeadAtMs }) =>
+      confirmedDeadAtMs === undefined && unreportedHosts.some((host) => host.name === name),
+  );
+  const lists = [
+    {
+      cause: "removed",
+      names: isNew || conflict?.kind === "missing" ? removedHostNames(unreportedHosts, volume.id) : [],
+    },
+    { cause: "unknown", names: unknownHostsThatMayHaveData(state, volume) },
+    { cause: "unlisted", names: isNew ? unlisted.map(({ name }) => name) : [] },
+  ] as const;
+  return lists.find(({ names }) => names.length > 0);
 }
 
-/**
- * Returns the names of the nodes that must list their volumes before a volume without recorded data starts empty. Such
- * a node has just joined with the volumes of another cluster, or has not answered since a restore.
- */
-function unreportedNodesThatMayHaveData(state: State, { id }: Volume): readonly string[] {
-  const [cluster] = state.cluster.values();
-  const hosts = cluster?.unreportedHosts;
-  if (hosts === undefined || hasRecordedData(state, id)) return [];
-  return [...state.node.values()]
-    .filter(
-      ({ name, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && hosts.some((host) => host.name === name),
-    )
-    .map(({ name }) => name);
-}
+/** `add` ends a sentence with the command that adds the host, and `dead` is the command that ends the wait. */
+type Words = Readonly<Record<"hosts" | "add" | "dead" | "ifNew", string>>;
+
+const AWAITED_TEXTS = {
+  restore: ({ hosts, dead }) => ({
+    reason: `the coordinator was restored, and ${hosts} may have newer data`,
+    hint: `wait until every node has answered. If one is gone for good, run ${dead}`,
+  }),
+  removed: ({ hosts, add, dead }) => ({
+    reason: `newer data may be on ${hosts}, which was removed before davit could compare the copies`,
+    hint: `add that host again${add}. If it is gone for good, run ${dead}`,
+  }),
+  unknown: ({ hosts, add, dead, ifNew }) => ({
+    reason: `its data may be on ${hosts}, which joined after the backup that the coordinator was restored from`,
+    hint: `add that host again${add}. If it is gone for good, run ${dead}. ${ifNew}`,
+  }),
+  unlisted: ({ hosts, dead, ifNew }) => ({
+    reason: `its data may be on ${hosts}, whose volumes davit has not listed yet`,
+    hint: `wait until that node answers. If it is gone for good, run ${dead}. ${ifNew}`,
+  }),
+} satisfies Record<string, (words: Words) => VolumeBlockReason>;
 
 export function hasRecordedData(state: State, id: Volume["id"]): boolean {
   return holdersOf(pinOf(state, id)).length > 0;
@@ -97,32 +119,18 @@ export function hasRecordedData(state: State, id: Volume["id"]): boolean {
 
 /** Returns why the volume is blocked, or undefined if it is not. */
 export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReason | undefined {
-  const [cluster] = state.cluster.values();
-  const conflict = state.volumePin.get(volume.id)?.conflict;
-  const awaitedNodes = cluster?.nodesUnreportedSinceRestore;
-  const unknownHosts = unknownHostsThatMayHaveData(state, volume);
-  const unreportedNodes = unreportedNodesThatMayHaveData(state, volume);
-  const isInDoubt = (awaitedNodes ?? conflict ?? unknownHosts[0] ?? unreportedNodes[0]) !== undefined;
   if (!tracksDataHistory(volume)) return undefined;
-  if (!isInDoubt) return changedMountReason(state, volume);
+  const awaited = awaitedHostsOf(state, volume);
+  if (awaited !== undefined)
+    return AWAITED_TEXTS[awaited.cause]({
+      hosts: awaited.names.join(", "),
+      add: addCommandNote(state, awaited.names),
+      dead: `davit node confirm-dead ${awaited.names.length === 1 ? awaited.names.join() : "NODE"}`,
+      ifNew: `If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
+    });
+  const conflict = state.volumePin.get(volume.id)?.conflict;
+  if (conflict === undefined) return changedMountReason(state, volume);
   const noCopyAdvice = `If no copy is left, run davit volume adopt ${volume.name} --node NODE, and then restore a backup if there is one`;
-  if (awaitedNodes !== undefined)
-    return {
-      reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
-      hint: `wait until every node has answered. If one is gone for good, run davit node confirm-dead ${awaitedNodes.length === 1 ? awaitedNodes.join() : "NODE"}`,
-    };
-  const removedHost = removedHostReason(state, volume);
-  if (removedHost !== undefined) return removedHost;
-  if (unknownHosts.length > 0)
-    return {
-      reason: `its data may be on ${unknownHosts.join(", ")}, which joined after the backup that the coordinator was restored from`,
-      hint: `add that host again${addCommandNote(state, unknownHosts)}. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
-    };
-  if (conflict === undefined)
-    return {
-      reason: `its data may be on ${unreportedNodes.join(", ")}, whose volumes davit has not listed yet`,
-      hint: `wait until that node answers. If it is gone for good, run davit node confirm-dead ${unreportedNodes.length === 1 ? unreportedNodes.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
-    };
   if (conflict.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,

@@ -31,7 +31,7 @@ export function oldCopiesOf(state: State, { id }: Pick<Volume, "id">): readonly 
   return copiesWith(pinOf(state, id), "inactive").filter(({ nodeId }) => nodeId !== volumeReplicaOf(state, id)?.nodeId);
 }
 
-export function staleDataNodesOf(state: State, volume: Pick<Volume, "id">): readonly NodeId[] {
+export function oldDataNodesOf(state: State, volume: Pick<Volume, "id">): readonly NodeId[] {
   return oldCopiesOf(state, volume).map(({ nodeId }) => nodeId);
 }
 

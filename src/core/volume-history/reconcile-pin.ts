@@ -32,7 +32,7 @@ import {
   findNewestCopy,
   findSuccessor,
   reportedLineages,
-} from "./choose-copy.ts";
+} from "../volumes/choose-copy.ts";
 import { copiesOf, type DataCopy } from "../volumes/inventory.ts";
 import { keptDataOf } from "../facts/removed-volumes.ts";
 import type { PinReconcileContext } from "./reconcile-context.ts";

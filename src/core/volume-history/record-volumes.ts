@@ -1,7 +1,7 @@
 // Creates records for two kinds of data that nodes report but the coordinator does not know. One is a volume that was
 // created after the backup from which the coordinator was restored, or in an earlier cluster. The other is "replaced
-// data": the old data that a node kept when a volume's data was replaced. A volume's pin is the record of which nodes
-// have its data. A `history` is the file in which a node tracks the versions of a volume's data. Pure.
+// data": the old data that a node kept when a volume's data was replaced. A `history` is the file in which a node
+// tracks the versions of a volume's data. Pure.
 
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { isMountedByGlobalService } from "../facts/volume-users.ts";

@@ -1,5 +1,4 @@
-// Finds the volumes that must change their node together, because a task needs all of its volumes on one node. A
-// volume's pin is the record of which nodes hold its data. Pure.
+// Finds the volumes that must change their node together, because a task needs all of its volumes on one node. Pure.
 
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { dataNodesOf, holdersOf, isGlobalService, nodesWith, pinOf, tiedNodesOf } from "../facts/copies.ts";

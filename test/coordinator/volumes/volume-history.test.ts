@@ -25,7 +25,7 @@ import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { applyChanges, copyState, type MutableState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
-import { pendingRoleAssignments } from "../../../src/core/volume-history/pending-roles.ts";
+import { pendingRoleAssignments } from "../../../src/core/volumes/pending-roles.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { reconcileVolumePin } from "../../../src/core/volume-history/reconcile-pin.ts";
 import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/last-backup.ts";

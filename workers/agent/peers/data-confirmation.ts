@@ -1,6 +1,6 @@
 // After the agent starts, finds out whether the data of its tasks is still current. Until a coordinator confirms the
 // stored assignments, it asks the other agents (peers) whether they know of newer data. It also answers their questions.
-// src/core/volume-history/data-wait.ts has the rules.
+// src/core/volumes/data-wait.ts has the rules.
 
 import type { OtherCopies, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { type DataHistory, lineagesOf } from "../../../src/core/model/data-history.ts";
@@ -9,12 +9,7 @@ import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
 import type { WaitingVolume } from "../../../src/core/protocol/local-status.ts";
 import { type DataVersion, MAX_PEER_VOLUMES, type PeerDataAnswer } from "../../../src/core/protocol/peer-frames.ts";
-import {
-  type DataWait,
-  dataWaitOf,
-  describeDataWait,
-  mayHaveNewerCopy,
-} from "../../../src/core/volume-history/data-wait.ts";
+import { type DataWait, dataWaitOf, describeDataWait, mayHaveNewerCopy } from "../../../src/core/volumes/data-wait.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";

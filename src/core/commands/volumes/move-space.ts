@@ -1,7 +1,7 @@
 // Handles a move whose target lacks space because it has an old copy. `--delete-previous` may delete only the old copy of
 // the volume that the user has named, not those of the volumes that move along. Pure.
 
-import { staleDataNodesOf } from "../../facts/volume-replicas.ts";
+import { oldDataNodesOf } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
@@ -27,7 +27,7 @@ export function withOldCopyDeleted(move: Command<Volume>, noSpace: DavitError): 
 /** Names the volumes of a move that have an outdated copy on its target. A second copy does not count: no move deletes it. */
 export function oldCopiesOnTarget(state: State, { volumeIds, to }: VolumeTransfer): readonly string[] {
   const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
-  return volumes.filter((volume) => staleDataNodesOf(state, volume).includes(to)).map(({ name }) => name);
+  return volumes.filter((volume) => oldDataNodesOf(state, volume).includes(to)).map(({ name }) => name);
 }
 
 /** Adds the ways to make space to the error of the target node. */

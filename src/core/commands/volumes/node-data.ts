@@ -1,6 +1,5 @@
 // Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID, so
-// the record of a removed node is kept while a volume has data there, and the host is recognised when it rejoins. A
-// volume's "pin" is the record of which nodes hold its data. Pure.
+// the record of a removed node is kept while a volume has data there, and the host is recognised when it rejoins. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { copyOn, createdNodesOf, dataNodesOf, holdersOf, pinOf } from "../../facts/copies.ts";

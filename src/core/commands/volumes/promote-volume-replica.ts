@@ -12,7 +12,7 @@ import {
   volumeReplicaOf,
   primaryNodeOf,
   replicationLagMs,
-  staleDataNodesOf,
+  oldDataNodesOf,
 } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -91,7 +91,7 @@ export function promoteVolumeReplica(
 }
 
 function oldCopyHint(state: State, volume: Volume): string {
-  const nodes = staleDataNodesOf(state, volume).map((id) => nodeName(state, id));
+  const nodes = oldDataNodesOf(state, volume).map((id) => nodeName(state, id));
   if (nodes.length === 0) return "";
   const node = nodes.length === 1 ? nodes.join() : "NODE (davit volume ls shows their ages and sizes)";
   return `use old data: davit volume use ${volume.name} --node ${node}, `;
@@ -202,7 +202,7 @@ function autoPromoteDelayMs(world: World, { volumeIds }: VolumeReplica, primaryN
 
 /**
  * Reassigns the volumes to the replica's node, marks their data on the previous nodes as stale, and stops their tasks
- * there. A volume's pin is the record of which nodes hold its data.
+ * there.
  */
 function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
   const { id, volumeIds, nodeId } = replica;

@@ -1,6 +1,6 @@
 // Takes a requested transfer of volume data through its stages, until it completes or ends. A transfer without `from`
 // is an import. The flag `isLocked` keeps the volumes' services stopped. `VolumeTransferController` copies the data.
-// A volume's pin is the record of which nodes hold its data. Pure.
+// Pure.
 
 import { nodeName } from "../../facts/nodes.ts";
 import { volumeExists } from "../../facts/removed-volumes.ts";

@@ -17,11 +17,11 @@ import { type Command, type CommandContext, type CommandOutcome, unchanged } fro
 import { findByNameOrId } from "../resolve.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { cancelDeletionOn, checkNoPendingDeletion } from "./volume-deletions.ts";
 import { sameMomentOf, volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { putNewImport } from "./volume-transfers.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volume-users.ts";
 import { switchData } from "./volumes.ts";
+import { cancelDeletionOn, checkNoPendingDeletion } from "./delayed-deletions.ts";
 
 export type UseVolumeDataInput = {
   readonly ref: string;

@@ -14,7 +14,7 @@ import {
   OLD_COPY_REASON,
   volumeReplicaOf,
   primaryNodeOf,
-  staleDataNodesOf,
+  oldDataNodesOf,
 } from "../../facts/volume-replicas.ts";
 import { NO_SPACE_REASON } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
@@ -194,7 +194,7 @@ function mayBePromotedOn(state: State, volumes: readonly Volume[], node: Node): 
  * otherwise undefined.
  */
 function staleDataReason(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
-  if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
+  if (volumes.some((volume) => oldDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
   const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.targets ?? []);
   return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old data is being deleted" : undefined;
 }

@@ -1,11 +1,11 @@
 // Defines the commands that request a transfer of volume data to a node: moves from another node, and imports from a
 // user. A transfer is a stored record, so it survives a coordinator restart. A transfer without `from` is an import.
-// transfer-stages.ts has the steps that follow. A volume's pin is the record of which nodes hold its data. Pure.
+// transfer-stages.ts has the steps that follow. Pure.
 
 import { nodeName } from "../../facts/nodes.ts";
 import { dataNodesOf, holdersOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
 import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
-import { OLD_COPY_REASON, staleDataNodesOf } from "../../facts/volume-replicas.ts";
+import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volume-replicas.ts";
 import {
   checkNoRestore,
   jobsDelayingTransfer,
@@ -26,9 +26,9 @@ import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users
 import { ChangeSet } from "../change-set.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { checkNoPendingDeletion } from "./volume-deletions.ts";
 import { cancelTransfer, endMoveAndKeepData, transferEvent, type WorldOf } from "./transfer-stages.ts";
 import { volumeGroupOf } from "../../volumes/volume-groups.ts";
+import { checkNoPendingDeletion } from "./delayed-deletions.ts";
 
 export type MoveInput = {
   readonly ref: string;
@@ -127,7 +127,7 @@ function chooseTargetNode(
 ): Node {
   const volumeIds = volumes.map(({ id }) => id);
   // Never choose a node with stale data automatically: that data may contain writes that exist nowhere else.
-  const oldNodeIds = volumes.flatMap((volume) => staleDataNodesOf(world.state, volume));
+  const oldNodeIds = volumes.flatMap((volume) => oldDataNodesOf(world.state, volume));
   const exclusionOf = (id: NodeId): string | undefined =>
     oldNodeIds.includes(id) ? OLD_COPY_REASON : (unsuitableNodes?.get(id) ?? partnerProblem(world, volumes, id));
   // The node with the volumes' backups is the last choice, because one disk failure would then destroy both.

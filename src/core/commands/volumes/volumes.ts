@@ -15,7 +15,7 @@ import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
 import { checkNotBlocked, hasRecordedData, unknownHostsThatMayHaveData } from "../../facts/blocked-volumes.ts";
-import { isOnlyReplicaLeft, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { isOnlyReplicaLeft, oldDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -37,12 +37,13 @@ import { endRestore } from "./end-restores.ts";
 import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { cancelDeletionOn, describeDeletion, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
+import { describeDeletion, planDataDeletion, planDeletionOn } from "./volume-deletions.ts";
 import { discard } from "../../volumes/discard.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { earlierDataNodesOf, keptDataOf } from "../../facts/removed-volumes.ts";
+import { cancelDeletionOn } from "./delayed-deletions.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
@@ -138,7 +139,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     if (stored === undefined) return unchanged(volume);
     const { wasResetToEmpty, ...withoutFlag } = stored;
     const pin = onlyNodeId === undefined ? withoutFlag : stored;
-    const oldNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
+    const oldNodeIds = oldDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
     if (oldNodeIds.length === 0)
       return { ...unchanged(volume), changes: wasResetToEmpty === true ? [putPin(pin)] : [] };
     checkStaleDataIsSafeToDelete(state, volume);

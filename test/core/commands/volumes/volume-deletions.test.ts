@@ -5,12 +5,7 @@ import { describe, expect, test } from "vitest";
 import { volumeDeletionViews } from "../../../../src/api/volumes/volume-views.ts";
 import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeNode } from "../../../../src/core/commands/nodes.ts";
-import {
-  recordDataDeleted,
-  recordDeletionFailure,
-  deletionBlocker,
-  cancelDeletionOfLastCopy,
-} from "../../../../src/core/commands/volumes/volume-deletions.ts";
+import { recordDataDeleted, recordDeletionFailure } from "../../../../src/core/commands/volumes/volume-deletions.ts";
 import type { PendingDataDeletion } from "../../../../src/core/model/host-leftovers.ts";
 import { reassignVolumeData } from "../../../../src/core/commands/volumes/node-data.ts";
 import { applyChanges } from "../../../../src/core/model/world.ts";
@@ -19,6 +14,7 @@ import { removeStaleData, removeVolume } from "../../../../src/core/commands/vol
 import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { Shop } from "../shop-with-data.ts";
 import { pinFrom } from "../../../fakes/pins.ts";
+import { cancelDeletionOfLastCopy, deletionBlocker } from "../../../../src/core/commands/volumes/delayed-deletions.ts";
 
 const REMOVE = removeStack({ name: "shop", volumes: true });
 

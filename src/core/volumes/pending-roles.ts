@@ -15,7 +15,7 @@ import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
-import type { Inventories } from "../volumes/inventory.ts";
+import type { Inventories } from "./inventory.ts";
 import { copyOn, nodesWith, pinOf } from "../facts/copies.ts";
 
 export function pendingRoleAssignments(

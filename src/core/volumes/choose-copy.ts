@@ -1,14 +1,14 @@
-// Decides which node has the current data of a volume. It compares the volume's pin (the coordinator's record of where
-// the data is) with the history that each node stores with its copy. A history lists generations: a new one begins at
-// each move, promotion or import. Normally the pin is right, and the histories can only reveal a conflict. After the
-// coordinator was restored from a backup, the pin may be out of date, so the histories decide. Pure.
+// Decides which node has the current data of a volume. It compares the volume's pin with the history that each node
+// stores with its copy. A history lists generations: a new one begins at each move, promotion or import. Normally the
+// pin is right, and the histories can only reveal a conflict. After the coordinator was restored from a backup, the pin
+// may be out of date, so the histories decide. Pure.
 
 import { hadGenerationOn } from "../facts/blocked-volumes.ts";
 import { includesGeneration, isBeforeGeneration, type Lineage, lineagesOf, mayUseData } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
-import type { DataCopy } from "../volumes/inventory.ts";
+import type { DataCopy } from "./inventory.ts";
 import { copiesWith, copyOn, holdersOf, nodesWith } from "../facts/copies.ts";
 
 export type CopyChoice =
