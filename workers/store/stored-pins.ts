@@ -38,6 +38,9 @@ export function parsePin(stored: StoredPin): VolumePin {
     copies: [
       ...nodeIds.map((nodeId) => parseCurrent(stored, nodeId)),
       ...old.map((nodeId) => parseInactive(stored, nodeId)),
+      ...movedNodesOf(stored).flatMap((nodeId) =>
+        [...nodeIds, ...old].includes(nodeId) ? [] : ({ role: "discarded", nodeId } as const),
+      ),
       ...otherDataNodeIds.map((nodeId) => ({ role: "foreign", nodeId }) as const),
       ...earlyCopies.map((copy) => ({ role: "unchecked", ...copy }) as const),
     ],
@@ -66,14 +69,16 @@ function parseCurrent(stored: StoredPin, nodeId: NodeId): CurrentCopy {
   });
 }
 
+function movedNodesOf({ movedFrom, lineage }: StoredPin): NodeIds {
+  return movedFrom !== undefined && movedFrom.generation === lineage?.generation ? movedFrom.nodeIds : [];
+}
+
 function parseInactive(stored: StoredPin, nodeId: NodeId): InactiveCopy {
-  const { movedFrom, lineage } = stored;
   const givenUp = stored.givenUpOn?.find((entry) => entry.nodeId === nodeId);
-  const wasMoved = movedFrom?.generation === lineage?.generation && movedFrom?.nodeIds.includes(nodeId) === true;
   return withSetFields<InactiveCopy>({
     role: "inactive",
     nodeId,
-    cause: givenUp === undefined ? wasMoved && "moved" : "given_up",
+    cause: givenUp === undefined ? movedNodesOf(stored).includes(nodeId) && "moved" : "given_up",
     sinceMs: givenUp?.sinceMs,
     isEmpty: stored.emptyNodeIds?.includes(nodeId),
     usedAtMs: stored.staleUsedAtMs?.[nodeId],
@@ -87,7 +92,7 @@ export function serializePin(pin: VolumePin): StoredPin {
   const listed = <Item>(items: readonly Item[]): readonly Item[] | false => items.length > 0 && items;
   const nodesOf = (copies: readonly { readonly nodeId: NodeId }[]): NodeIds | false =>
     listed(copies.map(({ nodeId }) => nodeId));
-  const moved = nodesOf(inactive.filter(({ cause }) => cause === "moved"));
+  const moved = nodesOf([...inactive.filter(({ cause }) => cause === "moved"), ...copiesWith(pin, "discarded")]);
   const givenUp = inactive.filter(({ cause }) => cause === "given_up");
   const times = [...inactive, ...current].flatMap(({ nodeId, usedAtMs }) =>
     usedAtMs === undefined ? [] : [[nodeId, usedAtMs] as const],

@@ -61,8 +61,11 @@ export type ForeignCopy = { readonly role: "foreign"; readonly nodeId: NodeId };
  */
 export type UncheckedCopy = { readonly role: "unchecked"; readonly nodeId: NodeId; readonly lineage: Lineage };
 
+/** A copy that a move left, and that is being deleted. If the deletion is cancelled, the current data still covers it. */
+type DiscardedCopy = { readonly role: "discarded"; readonly nodeId: NodeId };
+
 /** A node has one copy of a volume, apart from unchecked ones, and from old data on which a global service is to start. */
-export type Copy = CurrentCopy | InactiveCopy | ForeignCopy | UncheckedCopy;
+export type Copy = CurrentCopy | InactiveCopy | DiscardedCopy | ForeignCopy | UncheckedCopy;
 
 /** The copies of a volume on the nodes' own disks. Key: the volume's id. */
 export type VolumePin = {

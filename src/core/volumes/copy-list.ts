@@ -7,7 +7,7 @@ import type { Change } from "../model/records.ts";
 import { type Settable, withSetFields } from "../model/set-fields.ts";
 import type { Copy, CurrentCopy, VolumePin } from "../model/volume-pin.ts";
 
-const ROLES: readonly Copy["role"][] = ["current", "inactive", "foreign", "unchecked"];
+const ROLES: readonly Copy["role"][] = ["current", "inactive", "discarded", "foreign", "unchecked"];
 
 /** Returns a change that saves the pin, or deletes it if it says nothing. */
 export function putPin(pin: VolumePin): Extract<Change, { kind: "volumePin" }> {
@@ -21,10 +21,12 @@ export function withFields<Value extends object>(value: Value, fields: Partial<S
   return withSetFields<Value>({ ...value, ...fields });
 }
 
-/** Sorts the copies by role. A foreign volume that davit has begun to use is no longer foreign. */
+/** Sorts the copies by role. A copy that davit has taken into use is no longer foreign or discarded. */
 export function withCopies(pin: VolumePin, copies: readonly Copy[]): VolumePin {
   const holders = holdersOf({ ...pin, copies });
-  const remaining = copies.filter(({ role, nodeId }) => role !== "foreign" || !holders.includes(nodeId));
+  const remaining = copies.filter(
+    ({ role, nodeId }) => (role !== "foreign" && role !== "discarded") || !holders.includes(nodeId),
+  );
   return { ...pin, copies: remaining.toSorted((a, b) => ROLES.indexOf(a.role) - ROLES.indexOf(b.role)) };
 }
 
@@ -45,10 +47,10 @@ export function withLineage(pin: VolumePin, lineage: Lineage | undefined): Volum
 }
 
 export function withoutMoves(pin: VolumePin): VolumePin {
-  return withCopies(
-    pin,
-    pin.copies.map((copy) =>
+  const copies = pin.copies
+    .filter(({ role }) => role !== "discarded")
+    .map((copy) =>
       copy.role === "inactive" && copy.cause === "moved" ? withFields(copy, { cause: undefined }) : copy,
-    ),
-  );
+    );
+  return withCopies(pin, copies);
 }

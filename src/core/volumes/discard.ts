@@ -7,10 +7,11 @@ import { withCopies } from "./copy-list.ts";
 
 /** Without `nodeIds`, the copies on all nodes go. */
 export function discard(pin: VolumePin, role: Copy["role"], nodeIds?: readonly NodeId[]): VolumePin {
-  return withCopies(
-    pin,
-    pin.copies.filter((copy) => copy.role !== role || nodeIds?.includes(copy.nodeId) === false),
-  );
+  const copies = pin.copies.flatMap((copy): readonly Copy[] => {
+    if (copy.role !== role || nodeIds?.includes(copy.nodeId) === false) return [copy];
+    return copy.role === "inactive" && copy.cause === "moved" ? [{ role: "discarded", nodeId: copy.nodeId }] : [];
+  });
+  return withCopies(pin, copies);
 }
 
 export function renameNode(pin: VolumePin, from: NodeId, to: NodeId): VolumePin {

@@ -53,7 +53,10 @@ export function observe(pin: VolumePin, seen: Observation): VolumePin {
     case "inactive": {
       const added = seen.nodeIds
         .filter((nodeId) => copyOn(pin, nodeId, "inactive") === undefined)
-        .map((nodeId) => withSetFields<InactiveCopy>({ role: "inactive", nodeId, cause: seen.cause }));
+        .map((nodeId) => {
+          const cause = seen.cause ?? (copyOn(pin, nodeId, "discarded") && "moved");
+          return withSetFields<InactiveCopy>({ role: "inactive", nodeId, cause });
+        });
       return withCopies(pin, [...pin.copies, ...added]);
     }
     case "foreign": {

@@ -294,7 +294,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "reconcileVolumePin",
     find: "withKeptDataChecked(state, volume, next)",
     replace: "next",
-    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "with its kept data is down is marked" },
+    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "is marked once it starts empty" },
   },
   {
     name: "a node counts as silent because it has the old copy of a removed node's volume",
