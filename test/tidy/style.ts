@@ -2,7 +2,6 @@
 
 import type { Source } from "./sources.ts";
 import { isCode } from "./sources.ts";
-import { discard } from "../../src/core/volumes/discard.ts";
 
 const MAX_HEADER_LINES = 8;
 /** APIs that core must not use. It receives time, randomness and facts about the machine as values. */
