@@ -26,7 +26,10 @@ export const BACKUP_KEYS: KeyTable = {
   ...rowsForChildKeys(`${BACKUP_KEY_PATH}.verify`, keyRow("davit"), "cron"),
   [`${BACKUP_KEY_PATH}.schedule.timezone`]: keyRow("davit", "default: UTC"),
   [`${BACKUP_KEY_PATH}.verify.timezone`]: keyRow("davit", "default: UTC"),
-  [`${BACKUP_KEY_PATH}.keep`]: keyRow("davit", "how many backups are kept; default: all"),
+  [`${BACKUP_KEY_PATH}.keep`]: keyRow(
+    "davit",
+    "how many backups are kept, besides those of the last week; default: all",
+  ),
   ...rowsForChildKeys(`${BACKUP_KEY_PATH}.keep`, keyRow("davit"), "last daily weekly monthly"),
   [`${BACKUP_KEY_PATH}.before`]: keyRow(
     "davit",

@@ -23,6 +23,7 @@ import {
 } from "../../core/backups/volume-backups.ts";
 import type { FoundSnapshots } from "../../core/backups/kept-backups.ts";
 import type { BackupFindings } from "../../core/backups/plan-backup.ts";
+import { withRecentBackups } from "../../core/backups/recent-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
@@ -244,9 +245,9 @@ async function backUp(
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const { pauseReason, ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
+  const { pauseReason, snapshots = [], ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
   const untilMs = pauseReason === undefined ? heldUntilMs(result) : Infinity;
-  const retention = untilMs === Infinity ? {} : retentionPolicy;
+  const retention = untilMs === Infinity ? {} : withRecentBackups(retentionPolicy, snapshots, snapshot);
   const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, untilMs);
   return {
     ...result,
@@ -265,7 +266,10 @@ async function reviewRepository(
   repository: Repository,
   { snapshot, bytes, earlierSnapshots = [] }: Pick<SnapshotResult, "snapshot" | "bytes" | "earlierSnapshots">,
   keepsAllUntilMs: number | undefined,
-): Promise<FoundSnapshots & Pick<BackupOutcome, "seenSnapshots"> & { readonly pauseReason?: string }> {
+): Promise<
+  FoundSnapshots &
+    Pick<BackupOutcome, "seenSnapshots"> & { readonly pauseReason?: string; readonly snapshots?: readonly Snapshot[] }
+> {
   const { lastBackup, sourceVolumeName, hasOldAgent } = repository.target;
   const seenBefore = lastBackup === undefined ? [] : (lastBackup.seenSnapshots ?? [lastBackup.snapshot]);
   try {
@@ -283,7 +287,7 @@ async function reviewRepository(
     const measured = unrecorded.length > 1 ? await withSizes(repository, unrecorded) : unrecorded;
     const largerSnapshot = newestSnapshotToProtect(measured, { snapshot, bytes });
     const larger = largerSnapshot && { largerSnapshot, pauseReason: largerSnapshotWarning(sourceVolumeName) };
-    return { seenSnapshots: seenSnapshotIds(snapshots), ...larger, ...foreign };
+    return { snapshots, seenSnapshots: seenSnapshotIds(snapshots), ...larger, ...foreign };
   } catch (error) {
     const pauseReason = `old backups were not removed, because they cannot be listed: ${reasonOf(error)}`;
     // The new snapshot does not count as seen, so the next backup makes up for this review.

@@ -219,6 +219,43 @@ test("a backup that is much smaller than the last one removes no old backup", as
   expect(hasForgotten()).toBe(false);
 });
 
+/** Returns how many of the newest snapshots the last removal has kept. */
+function keptCount(): number {
+  return Number(/--keep-last=(\d+)/.exec(host.sh("cat forgot"))?.[1]);
+}
+
+test.each([
+  ["a current agent", place],
+  ["an old agent", oldPlace],
+])(
+  "with %s, the last good backup of a small volume that was emptied and filled again stays for a week",
+  async (_, target) => {
+    const backDate = (snapshot: string, days: number): string =>
+      host.sh(`date -u -d '${days} days ago' +%FT%T.%NZ >repo/${snapshot}/time`);
+    const good = await backUp([], target);
+    backDate(good.snapshot, 30);
+    host.sh(`rm ${DATA}/a/file; head -c 1000 /dev/zero > ${DATA}/a/file`);
+    const refilled = await restic.backUp(after(good, target), comparedWith({ bytes: good.bytes, files: 3 }));
+    expect(keptCount()).toBe(2);
+    backDate(refilled.snapshot, 6);
+    const third = await backUp([], after(refilled, target));
+    expect(keptCount()).toBe(3);
+    backDate(refilled.snapshot, 8);
+    await backUp([], after(third, target));
+    // The repository has four snapshots, so the good one is removed now.
+    expect(keptCount()).toBe(3);
+  },
+);
+
+test.each([
+  [{ last: 9 }, "--keep-last=9"],
+  [{ monthly: 6 }, "--keep-monthly=6 --keep-last=2"],
+  [{ last: 0 }, "--keep-last=0"],
+])("the week of recent backups never makes `keep: %j` remove more", async (retentionPolicy, flags) => {
+  await restic.backUp(place, { ...OPTIONS, retentionPolicy });
+  expect(host.sh("cat forgot")).toContain(`host,tags ${flags}`);
+});
+
 test("the retention policy does not remove backups of a volume's earlier data", async () => {
   await restic.backUp(place, { ...OPTIONS, heldUntilMs: () => 2_000 });
   expect(hasForgotten()).toBe(false);

@@ -88,7 +88,8 @@ test("when the coordinator is killed during a volume backup, no application stay
   expect((await volume()).backup?.lastAt).not.toBe(before);
   expect(coordinator.log).not.toContain(PASSWORD);
   expect(await lab.on(other, "ls /srv/backups/safe_data/locks")).toBe("");
-  expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
+  // `keep` has `last: 2`, but removes no backup of the last week.
+  expect((await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).length).toBeGreaterThan(2);
 }, 400_000);
 
 test("a backup's `after` command runs even if the agent is killed during the backup and stays down", async () => {

@@ -32,6 +32,17 @@ function inside({ coordinator }: Pick<Cluster, "coordinator">, script: string): 
   return coordinator.must(["service", "exec", "old_db", "--", "sh", "-c", script]);
 }
 
+/** Adds a snapshot to the volume's repository without davit. */
+async function backUpAsOther(flags = ""): Promise<void> {
+  // davit installs restic only on the volume's node, which may be either one
+  await lab.copy(await condaProgram("restic"), "n1", "/root/restic");
+  const restic = `RESTIC_PASSWORD=${RANDOM_PASSWORD} /root/restic -r /srv/backups/old_data`;
+  await lab.on(
+    "n1",
+    `mkdir -p /root/_data; cd /root; echo other > _data/log; ${restic} backup ${flags} --host old_data _data`,
+  );
+}
+
 test("the `keep` setting does not remove the backup from before a volume restore until the user forces a backup", async () => {
   const { coordinator } = cluster;
   const backUp = async (...flags: readonly string[]): Promise<readonly boolean[]> => {
@@ -41,18 +52,16 @@ test("the `keep` setting does not remove the backup from before a volume restore
   };
   await inside(cluster, "echo one > /data/log");
   expect(await backUp()).toEqual([false]);
+  for (const day of [1, 2]) await backUpAsOther(`--time '2020-01-0${day} 12:00:00'`);
   await coordinator.must(["volume", "restore", "old_data", "--yes"]);
-  for (let count = 0; count < 2; count++) expect(await backUp()).toEqual([true, false]);
-  expect(await backUp("--force")).toEqual([false]);
+  expect(await backUp()).toEqual([true, true, true, false]);
+  expect(await backUp()).toEqual([true, true, true, false, false]);
+  // Only the oldest is removed, because no other has a successor that is a week old.
+  expect(await backUp("--force")).toEqual([false, false, false, false, false]);
 }, 900_000);
 
 test("the backup of another cluster in the same repository is neither removed nor restored by mistake", async () => {
   const { coordinator } = cluster;
-  // davit installs restic only on the volume's node, which may be either one
-  await lab.copy(await condaProgram("restic"), "n1", "/root/restic");
-  const restic = `RESTIC_PASSWORD=${RANDOM_PASSWORD} /root/restic -r /srv/backups/old_data`;
-  const backUpAsOther = () =>
-    lab.on("n1", `mkdir -p /root/_data; cd /root; echo other > _data/log; ${restic} backup --host old_data _data`);
   await backUpAsOther();
   const list = async (): Promise<readonly string[]> =>
     (await coordinator.json<readonly SnapshotView[]>(["volume", "snapshots", "old_data"])).map(({ id }) => id);
@@ -61,7 +70,7 @@ test("the backup of another cluster in the same repository is neither removed no
   expect(await coordinator.must(["volume", "backup", "old_data"])).toContain("that this volume did not make");
   expect(await coordinator.must(["volume", "backup", "old_data"])).not.toContain("warning");
   const after = await list();
-  expect(after).toEqual([...before, expect.any(String)]);
+  expect(after).toEqual([...before, expect.any(String), expect.any(String)]);
   // This comes last, because keep removes nothing after a failed restore.
   await backUpAsOther();
   expect((await coordinator.cli(["volume", "restore", "old_data", "--yes"])).stderr).toContain(

@@ -224,6 +224,13 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     test: { file: "test/core/commands/volumes/move-space.test.ts", title: "another of its volumes has one there too" },
   },
   {
+    name: "a short keep removes the last backup from before an unnoticed loss of data",
+    in: "withRecentBackups",
+    find: "recent.length + 1",
+    replace: "recent.length",
+    test: { file: BACKUPS, title: "emptied and filled again" },
+  },
+  {
     name: "a keep that is added after a loss of data removes the last full backup",
     in: "planBackup",
     find: "inheritedBytes !== 0",
