@@ -8,12 +8,6 @@ import {
   seenSnapshotIds,
 } from "../../core/backups/foreign-snapshots.ts";
 import {
-  largerSnapshotWarning,
-  lastReviewedId,
-  newestSnapshotToProtect,
-  snapshotsSince,
-} from "../../core/backups/unrecorded-snapshots.ts";
-import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
   isSameSnapshot,
@@ -21,8 +15,7 @@ import {
   NO_REPOSITORY_PATTERN,
   WRONG_PASSWORD_ADVICE,
 } from "../../core/backups/volume-backups.ts";
-import type { FoundSnapshots } from "../../core/backups/kept-backups.ts";
-import type { BackupFindings } from "../../core/backups/plan-backup.ts";
+import type { BackupMeasures } from "../../core/backups/plan-backup.ts";
 import { withRecentBackups } from "../../core/backups/recent-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -50,20 +43,21 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   /** Snapshots up to this time are already held, so it does not matter who made them. */
   readonly keepsAllUntilMs?: number | undefined;
   /** Is asked right before old snapshots are removed. Those up to the returned time stay, whatever the policy says. */
-  readonly heldUntilMs: (found: BackupFindings) => number;
+  readonly heldUntilMs: (found: BackupMeasures) => number;
   /** Passwords, in Base64, that must open the repository too, because its own can be lost with the cluster. */
   readonly recoveryPasswords?: readonly string[];
 };
 
-export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> &
-  FoundSnapshots & {
-    /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
-    readonly untaggedSnapshotIds?: readonly string[];
-    /** The newest snapshots that the repository had when it could last be listed. */
-    readonly seenSnapshots?: readonly string[];
-    /** Set if the request's `recoveryPasswords` open the repository. */
-    readonly hasRecoveryPassword?: true;
-  };
+export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> & {
+  /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
+  readonly untaggedSnapshotIds?: readonly string[];
+  /** The newest snapshots that the repository had when it could last be listed. */
+  readonly seenSnapshots?: readonly string[];
+  /** Set if somebody else has written to the repository since the last backup. No backup was removed then. */
+  readonly foreignSnapshot?: Snapshot;
+  /** Set if the request's `recoveryPasswords` open the repository. */
+  readonly hasRecoveryPassword?: true;
+};
 
 export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
   /** Creates the repository unless it exists, in a format that the restic versions of all `nodes` can read. */
@@ -258,19 +252,18 @@ async function backUp(
   };
 }
 
-/**
- * Looks for the snapshots of somebody else, and for much larger ones since the last backup. `pauseReason` is set if no old
- * backup may be removed. Never rejects.
- */
+/** Looks for the snapshots of somebody else. `pauseReason` is set if no old backup may be removed. Never rejects. */
 async function reviewRepository(
   repository: Repository,
-  { snapshot, bytes, earlierSnapshots = [] }: Pick<SnapshotResult, "snapshot" | "bytes" | "earlierSnapshots">,
+  { snapshot, earlierSnapshots = [] }: Pick<SnapshotResult, "snapshot" | "earlierSnapshots">,
   keepsAllUntilMs: number | undefined,
 ): Promise<
-  FoundSnapshots &
-    Pick<BackupOutcome, "seenSnapshots"> & { readonly pauseReason?: string; readonly snapshots?: readonly Snapshot[] }
+  Pick<BackupOutcome, "seenSnapshots" | "foreignSnapshot"> & {
+    readonly pauseReason?: string;
+    readonly snapshots?: readonly Snapshot[];
+  }
 > {
-  const { lastBackup, sourceVolumeName, hasOldAgent } = repository.target;
+  const { lastBackup } = repository.target;
   const seenBefore = lastBackup === undefined ? [] : (lastBackup.seenSnapshots ?? [lastBackup.snapshot]);
   try {
     const snapshots = await listSnapshots(repository);
@@ -278,16 +271,7 @@ async function reviewRepository(
     const ids = [snapshot, ...earlierSnapshots, ...seenBefore, ...(lastBackup ? [lastBackup.snapshot] : [])];
     const foreignSnapshot = newestForeignSnapshot(snapshots, { ids, lastAtMs: lastBackup?.atMs, keepsAllUntilMs });
     const foreign = foreignSnapshot && { foreignSnapshot, pauseReason: foreignSnapshotWarning(foreignSnapshot) };
-    // An old agent cannot measure snapshots, so each failure would end the removal of old backups.
-    const unrecorded =
-      hasOldAgent === true
-        ? []
-        : snapshotsSince(snapshots, lastBackup && lastReviewedId(lastBackup), foreignSnapshot?.atMs ?? keepsAllUntilMs);
-    // Usually there is only the new snapshot, and nothing needs to be measured.
-    const measured = unrecorded.length > 1 ? await withSizes(repository, unrecorded) : unrecorded;
-    const largerSnapshot = newestSnapshotToProtect(measured, { snapshot, bytes });
-    const larger = largerSnapshot && { largerSnapshot, pauseReason: largerSnapshotWarning(sourceVolumeName) };
-    return { snapshots, seenSnapshots: seenSnapshotIds(snapshots), ...larger, ...foreign };
+    return { snapshots, seenSnapshots: seenSnapshotIds(snapshots), ...foreign };
   } catch (error) {
     const pauseReason = `old backups were not removed, because they cannot be listed: ${reasonOf(error)}`;
     // The new snapshot does not count as seen, so the next backup makes up for this review.

@@ -4,12 +4,12 @@
 // records its origin (where its data came from), and the earlier backups are kept whenever the origin differs or is
 // lost. Pure.
 
-import { snapshotsSince } from "./unrecorded-snapshots.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
 import type { DataOrigin, KeptBackups, Snapshot, VolumeBackup } from "../model/volume-backup.ts";
 import type { State } from "../model/world.ts";
+import { isSameSnapshot } from "./volume-backups.ts";
 
 /** Identifies the data that a backup on this node would read now. */
 export function dataOriginOf(state: State, id: VolumeId, nodeId: NodeId): DataOrigin {
@@ -69,7 +69,10 @@ export function backupsToKeep(
   if (snapshots === undefined || (isSameData && newest?.id === lastBackup?.snapshot))
     return run?.isForced === true ? undefined : keptBackups;
   if (newest === undefined) return undefined;
-  const unrecorded = snapshotsSince(snapshots, lastBackup?.snapshot);
+  const lastIndex = snapshots.findIndex(
+    ({ id }) => lastBackup !== undefined && isSameSnapshot(id, lastBackup.snapshot),
+  );
+  const unrecorded = snapshots.slice(lastIndex + 1);
   const kept = keptUpTo(
     newest,
     unrecorded.some(({ volumeId }) => volumeId !== ownId) || keptBackups?.mayBeForeign === true,
@@ -79,23 +82,7 @@ export function backupsToKeep(
   return seemsSameData && kept.mayBeForeign !== true && !hasOtherReason ? { ...kept, isOnlyForOldVersion: true } : kept;
 }
 
-export type FoundSnapshots = {
-  /** Set if somebody else has written to the repository since the last backup. */
-  readonly foreignSnapshot?: Snapshot;
-  /** Set if a failed or interrupted backup may have data that the volume has lost. */
-  readonly largerSnapshot?: Snapshot;
-};
-
-/** Extends the protection to the snapshots that a backup has found. `largerSnapshot` is the newer of the two. */
-export function keptAfterBackup(
-  before: KeptBackups | undefined,
-  { foreignSnapshot, largerSnapshot = foreignSnapshot }: FoundSnapshots,
-): KeptBackups | undefined {
-  if (largerSnapshot === undefined) return before;
-  return keptUpTo(largerSnapshot, foreignSnapshot !== undefined || before?.mayBeForeign === true);
-}
-
-function keptUpTo({ id, atMs, isIncomplete }: Snapshot, mayBeForeign: boolean): KeptBackups {
+export function keptUpTo({ id, atMs, isIncomplete }: Snapshot, mayBeForeign: boolean): KeptBackups {
   return { snapshot: id, untilMs: atMs, ...(isIncomplete && { isIncomplete }), ...(mayBeForeign && { mayBeForeign }) };
 }
 

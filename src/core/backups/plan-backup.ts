@@ -18,10 +18,9 @@ import {
   backupsToKeep,
   continuesLastBackup,
   dataOriginOf,
-  type FoundSnapshots,
   hasSameOriginAsLastBackup,
-  keptAfterBackup,
   keptBackupsNote,
+  keptUpTo,
 } from "./kept-backups.ts";
 import { isLossReported } from "./presence.ts";
 import { backupRecordOf, ownsRepository, type PreviousBackup } from "./volume-backups.ts";
@@ -42,8 +41,7 @@ export type BackupPlan = BackupStart & {
   readonly refuseIfEmpty: boolean;
 };
 
-type BackupMeasures = Pick<SnapshotResult, "bytes" | "unchangedFiles" | "earlierSnapshots">;
-export type BackupFindings = BackupMeasures & FoundSnapshots;
+export type BackupMeasures = Pick<SnapshotResult, "bytes" | "unchangedFiles" | "earlierSnapshots">;
 
 export function beginBackup(state: State, volume: Volume, nodeId: NodeId, run: BackupRun): BackupStart {
   const record = { ...backupRecordOf(state, volume.id), run };
@@ -99,11 +97,11 @@ function previousBackupOf({ lastBackup }: VolumeBackup, newest: Snapshot | undef
 /** Returns the holds after a backup, those of them that its result warns of, and its notes about the others. */
 export function settleBackup(
   { volume, holds, previous, isSameData }: BackupPlan,
-  found: BackupFindings,
+  found: BackupMeasures & { readonly foreignSnapshot?: Snapshot },
 ): StoredHolds & { readonly retentionPauses: readonly RetentionPause[]; readonly notes: readonly string[] } {
   const hasLostData = previous !== undefined && suggestsDataLoss(previous, found, isSameData);
   const lastBackupBeforeDataLoss = holds.lastBackupBeforeDataLoss ?? (hasLostData ? previous : undefined);
-  const keptBackups = keptAfterBackup(holds.keptBackups, found);
+  const keptBackups = found.foreignSnapshot ? keptUpTo(found.foreignSnapshot, true) : holds.keptBackups;
   // Without a policy a loss is only recorded, for a policy that is added later.
   const hasPolicy = Object.keys(volume.backup?.keep ?? {}).length > 0;
   const retentionPauses = [
@@ -115,7 +113,7 @@ export function settleBackup(
 }
 
 /** Returns the time up to which all snapshots stay after a backup. A restore may have been requested meanwhile. */
-export function heldUntilMs(state: State, plan: BackupPlan, found: BackupFindings, nowMs: number): number {
+export function heldUntilMs(state: State, plan: BackupPlan, found: BackupMeasures, nowMs: number): number {
   const holds = [...holdsOf(settleBackup(plan, found)), ...restoreHoldsOf(state, plan.volume, nowMs)];
   return Math.max(...holds.map(({ untilMs }) => untilMs));
 }

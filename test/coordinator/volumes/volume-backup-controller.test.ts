@@ -53,7 +53,6 @@ class Scenario {
   restoredFrom: BackupTarget | undefined;
   restoredSnapshot = "";
   foreignSnapshot: Snapshot | undefined;
-  largerSnapshot: Snapshot | undefined;
   download = Promise.resolve();
   upload = Promise.resolve();
   readonly #fates: CallOutcome[];
@@ -109,7 +108,6 @@ class Scenario {
             ...this.fileCounts,
             hasRecoveryPassword: true,
             ...(this.foreignSnapshot && { foreignSnapshot: this.foreignSnapshot }),
-            ...(this.largerSnapshot && { largerSnapshot: this.largerSnapshot }),
             addedBytes: 5,
             warnings: [],
             notes: [],
@@ -733,6 +731,8 @@ test("later backups keep the backup of another cluster that one of them has foun
   story.foreignSnapshot = undefined;
   await story.backUp();
   expect(story.keptIds).toEqual(["a0", "f0"]);
+  await story.backUp({ force: true });
+  expect(story.keptIds).toEqual([]);
 });
 
 test("the stacks of a confined token make four backups on a node at a time, and delay no other stack's", async () => {
@@ -764,18 +764,6 @@ test("a restore does not wait for backups that hang", async () => {
   shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
   await story.run();
   expect(story.restoredFrom).toBeDefined();
-});
-
-test("a much larger snapshot that a backup has found stays until the user forces a backup", async () => {
-  const story = new Scenario([]);
-  await story.backUp();
-  story.largerSnapshot = story.snapshots[0];
-  await story.backUp();
-  story.largerSnapshot = undefined;
-  await story.backUp();
-  expect(story.keptIds).toEqual(["a0"]);
-  await story.backUp({ force: true });
-  expect(story.keptIds).toEqual([]);
 });
 
 test("a restore that is requested during a backup takes the backup before, and the running one removes none", async () => {
