@@ -544,6 +544,14 @@ test("after nearly all files of a volume are rewritten, old backups are kept unt
   for (const options of [{ force: true }, {}]) expect(await backUp(0, options)).toEqual([true, undefined]);
 });
 
+test("a folder whose dumps are all rewritten before every backup does not stop the removal of old backups", async () => {
+  const story = new Scenario([]);
+  keepOnlyLastBackup(story);
+  story.fileCounts = { files: 20, unchangedFiles: 0 };
+  for (let count = 0; count < 3; count++) await story.backUp();
+  expect([story.hasAppliedRetention, story.warnings]).toEqual([true, undefined]);
+});
+
 test("the first backup of a restored volume removes no old backups if the volume has lost most of its data since the restore", async () => {
   const story = volumeAfterMistake();
   const { shop, worldOf } = story;

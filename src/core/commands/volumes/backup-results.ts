@@ -163,7 +163,8 @@ function lastBackupOf(
   }: CompletedBackup,
   { lastBackup: previous }: VolumeBackup,
 ): NonNullable<VolumeBackup["lastBackup"]> {
-  const isRewritten = unchangedFiles < minUnchangedFilesOf(previous?.files ?? 0);
+  // The first backup counts as rewritten, because nothing shows yet that any file outlasts a backup.
+  const isRewritten = unchangedFiles < minUnchangedFilesOf(previous?.files ?? files ?? 0);
   return {
     atMs: nowMs,
     snapshot,
