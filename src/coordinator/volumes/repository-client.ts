@@ -116,6 +116,8 @@ export function createRepositoryClient(
       const { node, repositoryNode, signal } = target;
       const access = repositoryAccessOf(target);
       const request = (peer?: PeerRoute): VolumeRequest<Name> => ({ access, input, peer }) as VolumeRequest<Name>;
+      const backupFolder =
+        name === "createSnapshot" && access.location.kind === "peer" ? access.location.path : undefined;
       const result =
         access.location.kind !== "peer" || repositoryNode === undefined
           ? operations.call(node, name, request(), { signal })
@@ -123,7 +125,8 @@ export function createRepositoryClient(
               { node, start: (peer, options) => operations.stream(node, name, request(peer), options) },
               {
                 node: repositoryNode,
-                start: (listener, options) => operations.stream(repositoryNode, "serveSftp", { listener }, options),
+                start: (listener, options) =>
+                  operations.stream(repositoryNode, "serveSftp", { listener, backupFolder }, options),
               },
               signal,
             );

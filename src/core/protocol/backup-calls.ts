@@ -132,8 +132,8 @@ export type BackupOperations = {
    */
   draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
   storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: null };
-  /** Serves this node's files to restic on another node. */
-  serveSftp: { request: { readonly listener: PeerListener }; result: null };
+  /** Serves this node's files to restic on another node. A backup names its folder, and stops if that disk fills up. */
+  serveSftp: { request: { readonly listener: PeerListener; readonly backupFolder?: string | undefined }; result: null };
   checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };
 };
 

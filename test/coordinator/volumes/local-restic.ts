@@ -13,11 +13,15 @@ import { createBackupOperations } from "../../../workers/agent/volumes/backup/op
 import type { OperationContext } from "../../../workers/agent/volumes/operation.ts";
 import { localHosts, type LocalNode } from "./local-hosts.ts";
 
-/** `users` are the containers that mount any volume, and `driverOpts` are the driver options of each volume. */
+/**
+ * `users` are the containers that mount any volume, and `driverOpts` are the driver options of each volume. The file
+ * `at-reserve` makes the disk of every repository count as almost full.
+ */
 export function localRestic(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): ResticClient {
   const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
-  const handlers = createBackupOperations((argv, options) =>
-    runCaptured(argv, { ...options, untrustedFolders: [], env: { ...options?.env, PATH } }),
+  const handlers = createBackupOperations(
+    (argv, options) => runCaptured(argv, { ...options, untrustedFolders: [], env: { ...options?.env, PATH } }),
+    async () => existsSync(`${host.root}/at-reserve`),
   );
   const context = localContext(host, users, driverOpts);
   const call = (_node: unknown, name: keyof typeof handlers, request: never): unknown =>

@@ -699,6 +699,19 @@ test("a backup whose `before` did not run is marked, and `keep` counts it apart 
   expect(host.sh("cat forgot")).toContain("--group-by host,tags");
 });
 
+test("a backup does not start if the disk of its repository has only the reserve left, but a restore does", async () => {
+  await backUp();
+  host.sh("touch at-reserve");
+  await expect(backUp()).rejects.toThrow("the disk of the repository, /no-such-folder/data, is almost full");
+  expect(host.sh("ls repo")).toBe(await restic.restore(place, "data", "latest"));
+});
+
+test("a running backup stops when the disk of its repository reaches the reserve, and removes no old backup", async () => {
+  host.sh(`echo 'touch ${host.root}/at-reserve; tail -f /dev/null' >during-backup`);
+  await expect(backUp()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
+  expect(hasForgotten()).toBe(false);
+});
+
 test("a failing `after` command fails the backup", async () => {
   await expect(backUpWithHooks("true", { after: ["false"] })).rejects.toThrow("after the backup failed");
   expect(hasForgotten()).toBe(false);

@@ -129,6 +129,23 @@ test("a backup with unreadable files fails without removing older snapshots, and
   }
 }, 400_000);
 
+test("a backup leaves the reserve on the disk of another node, and `davit status` says so", async () => {
+  const { coordinator } = cluster;
+  // The reserve of this disk is 10 MiB.
+  await lab.on(
+    other,
+    `set -e; cd /srv; mv backups real; mkdir backups; mount -t tmpfs -o size=200m none backups; cp -a real/. backups
+    fallocate -l $(( $(df -B1 --output=avail backups | tail -1) - 5000000 )) backups/filler`,
+  );
+  try {
+    expect((await coordinator.cli(["volume", "backup", "safe_data"])).stderr).toContain("is almost full");
+    expect((await coordinator.cli(["status"])).stdout).toContain("is almost full");
+  } finally {
+    await lab.on(other, "cd /srv; umount backups; rmdir backups; mv real backups");
+  }
+  await coordinator.must(["volume", "backup", "safe_data"]);
+}, 400_000);
+
 test("a volume without backup settings can be backed up and restored by command, and plain restic can read the backup", async () => {
   const { coordinator } = cluster;
   const shop = new LabStack(cluster, "shop");

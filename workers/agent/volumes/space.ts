@@ -18,12 +18,21 @@ const RESERVE_INODES = 100;
  */
 export async function availableSpace(path: string, freed: DiskSpace = { bytes: 0, inodes: 0 }): Promise<DiskSpace> {
   const { bsize, blocks, bavail, files, ffree } = await statfs(path);
-  const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.ceil(blocks * bsize * RESERVE_SHARE));
   return {
-    bytes: Math.max(0, bavail * bsize + freed.bytes - reserveBytes),
+    bytes: Math.max(0, bavail * bsize + freed.bytes - reserveBytesOf(blocks * bsize)),
     // File systems without an inode limit, such as Btrfs, report 0 inodes.
     inodes: files === 0 ? Number.MAX_SAFE_INTEGER : Math.max(0, ffree + freed.inodes - RESERVE_INODES),
   };
+}
+
+/** Whether only the reserve is left. False for a file system that reports no size, as some network drives do. */
+export async function isAtReserve(path: string): Promise<boolean> {
+  const { bsize, blocks, bavail } = await statfs(path);
+  return bavail * bsize < reserveBytesOf(blocks * bsize);
+}
+
+function reserveBytesOf(diskBytes: number): number {
+  return Math.min(MAX_RESERVE_BYTES, Math.ceil(diskBytes * RESERVE_SHARE));
 }
 
 /** Returns the space that a folder occupies. Holes in sparse files do not count, and hard links count once. */

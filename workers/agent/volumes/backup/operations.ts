@@ -8,6 +8,7 @@ import type { BackupOperations, ResticRequest } from "../../../../src/core/proto
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { withOperationLock } from "../operation-lock.ts";
 import { servePeer, withPeerCommand } from "../peer-pipe.ts";
+import { isAtReserve as isDiskAtReserve } from "../space.ts";
 import { backUp } from "./back-up.ts";
 import { runCaptured } from "./backup-host.ts";
 import { checkBackupFolder } from "./check-folder.ts";
@@ -24,13 +25,17 @@ import {
   markIncomplete,
   measureSnapshot,
 } from "./snapshots.ts";
+import { stopAtReserve } from "./stop-at-reserve.ts";
 
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 
 type Operation<Input, Result> = (context: OperationContext, request: ResticRequest<Input>) => Promise<Result>;
 
-/** Creates the backup operations. `run` executes external programs, and tests can replace it. */
-export function createBackupOperations(run = runCaptured): {
+/** Creates the backup operations. Tests can replace `run`, which executes programs, and the look at the disk. */
+export function createBackupOperations(
+  run = runCaptured,
+  isAtReserve = isDiskAtReserve,
+): {
   readonly [Name in keyof BackupOperations]: VolumeOperation<Name>;
 } {
   const resticOperation =
@@ -52,7 +57,11 @@ export function createBackupOperations(run = runCaptured): {
     addPassword: resticOperation((restic, { password }) => addPassword(restic, password).then(noResult)),
     listSnapshots: resticOperation(listSnapshots),
     measureSnapshot: resticOperation((restic, { snapshot }) => measureSnapshot(restic, snapshot)),
-    createSnapshot: withBackupLock(resticOperation(backUp)),
+    createSnapshot: withBackupLock((context, request) => {
+      const { location } = request.access;
+      const folder = location.kind === "direct" && location.url.startsWith("/") ? location.url : undefined;
+      return stopAtReserve(context, { folder, isAtReserve }, (inner) => resticOperation(backUp)(inner, request));
+    }),
     markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
     forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
     listExpiredSnapshots: resticOperation((restic, { keep }) => listExpiredSnapshots(restic, keep)),
@@ -63,8 +72,10 @@ export function createBackupOperations(run = runCaptured): {
     verifySnapshot: withBackupLock(resticOperation(verifySnapshot)),
     checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
     // Ignore the SFTP server's exit code: restic reports any failure.
-    serveSftp: async (context, { listener }) =>
-      await servePeer(context, listener, [findSftpServer(), "-u", "077"]).then(noResult),
+    serveSftp: (context, { listener, backupFolder: folder }) =>
+      stopAtReserve(context, { folder, isAtReserve }, (inner) =>
+        servePeer(inner, listener, [findSftpServer(), "-u", "077"]),
+      ).then(noResult),
   };
 }
 
