@@ -6,6 +6,8 @@ import { isSameSnapshot } from "./volume-backups.ts";
 
 /** Long enough to notice a loss. Removed backups take up space for up to a week anyway, so this at most doubles that. */
 const MIN_RETENTION_MS = 7 * 86_400_000;
+/** Covers a week of backups every five minutes. Each backup and restore lists all snapshots, which must stay possible. */
+const MAX_RECENT_BACKUPS = 2_500;
 
 type Counts = Readonly<Record<string, number>>;
 
@@ -17,5 +19,5 @@ export function withRecentBackups(keep: Counts, snapshots: readonly Snapshot[], 
   if (Object.values(keep).every((count) => count === 0)) return keep;
   const createdAtMs = snapshots.find(({ id }) => isSameSnapshot(id, createdId))?.atMs ?? -Infinity;
   const recent = snapshots.filter(({ atMs }) => atMs > createdAtMs - MIN_RETENTION_MS);
-  return { ...keep, last: Math.max(keep["last"] ?? 0, recent.length + 1) };
+  return { ...keep, last: Math.max(keep["last"] ?? 0, Math.min(recent.length + 1, MAX_RECENT_BACKUPS)) };
 }
