@@ -232,6 +232,8 @@ describe("style", () => {
     ["a retired word for data in a message", "src/api/planted.ts", `${HEADER}const a = "n1 has an old copy";\n`],
     ["a retired word for data in the manual", "docs/planted.md", "The volume is on hold.\n"],
     ["another writer of a volume's copies", "src/api/planted.ts", `${HEADER}const a = { ...pin, copies: [] };\n`],
+    ["a formula for a delay that doubles", "src/api/planted.ts", `${HEADER}const a = FIRST_MS * 2 ** failures;\n`],
+    ["a delay that doubles itself", "src/api/planted.ts", `${HEADER}retryMs = Math.min(retryMs * 2, MAX_MS);\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

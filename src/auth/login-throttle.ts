@@ -2,6 +2,8 @@
 // the wait between attempts doubles, up to a minute. Keys do not affect each other, so one client cannot lock out the
 // others.
 
+import { backoffMs } from "../core/model/backoff.ts";
+
 export const FREE_ATTEMPTS = 5;
 const FIRST_WAIT_MS = 2_000;
 /** The longest wait. It is short because colleagues in one office share an address. */
@@ -26,7 +28,7 @@ export class LoginThrottle {
     // A clock that was set back must not lengthen the wait.
     const elapsedMs = last === undefined || nowMs < last.lastAtMs ? Infinity : nowMs - last.lastAtMs;
     const count = elapsedMs < RESET_AFTER_MS ? (last?.count ?? 0) : 0;
-    const waitMs = count < FREE_ATTEMPTS ? 0 : Math.min(MAX_WAIT_MS, FIRST_WAIT_MS * 2 ** (count - FREE_ATTEMPTS));
+    const waitMs = backoffMs(FIRST_WAIT_MS, count + 1 - FREE_ATTEMPTS, MAX_WAIT_MS);
     if (elapsedMs < waitMs) return waitMs - elapsedMs;
     this.#attempts.delete(key);
     this.#attempts.set(key, { count: count + 1, lastAtMs: nowMs });

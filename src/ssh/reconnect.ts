@@ -1,5 +1,7 @@
 // Computes the backoff between attempts to reconnect to a node.
 
+import { backoffMs } from "../core/model/backoff.ts";
+
 /**
  * The number of attempts with a short delay. They fit into a node's lease (the 6 s for which a node may be silent), so
  * that a brief outage does not make the lease expire.
@@ -14,9 +16,8 @@ const SLOW_MAX_MS = 15_000;
  * at once.
  */
 export function reconnectDelayMs(attempt: number, jitter: number): number {
-  if (attempt <= 0) return 0;
-  const quickMs = Math.min(QUICK_MAX_MS, 125 * 2 ** (attempt - 1));
-  const slowMs = Math.min(SLOW_MAX_MS, QUICK_MAX_MS * 2 ** (attempt - QUICK_ATTEMPTS));
+  const quickMs = backoffMs(125, attempt, QUICK_MAX_MS);
+  const slowMs = backoffMs(2 * QUICK_MAX_MS, attempt - QUICK_ATTEMPTS, SLOW_MAX_MS);
   const delayMs = attempt <= QUICK_ATTEMPTS ? quickMs : slowMs;
   return Math.round(delayMs * (0.5 + jitter / 2));
 }

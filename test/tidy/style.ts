@@ -156,6 +156,11 @@ export const RULES: readonly Rule[] = [
     /\b(withCopies|mapCurrent|withTie|withLineage)\b|\.\.\.pin, copies\b/,
     (path) => /^src\/(?!core\/volumes\/(copy-list|observe|make-current|discard)\.ts$)/.test(path),
   ),
+  never(
+    "doubles delays with `backoffMs`",
+    /(Ms|_MS) \* 2 \*\*|\b(\w+Ms) = .*(\b2 \* (this\.#)?\2|\2 \* 2)\b/,
+    sourceExcept("src/core/model/backoff.ts"),
+  ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(
     "waits for ports only where the simulator runs it",

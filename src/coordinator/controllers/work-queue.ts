@@ -2,6 +2,7 @@
 // has expired. The queue does not store waiting jobs. Instead, `onReady` wakes the controller, which reads the state
 // again and submits the jobs that are still needed.
 
+import { backoffMs } from "../../core/model/backoff.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";
 
@@ -97,7 +98,7 @@ export class WorkQueue {
       if (!failure.hasRequestedRetry && failure.reason !== previousFailure?.reason) onError(key, failure.reason);
       entry.failures.set(step, { ...failure, consecutiveFailures, atMs: clock.nowMs() });
       entry.state = "backoff";
-      entry.timer = clock.after(Math.min(MAX_BACKOFF_MS, FIRST_BACKOFF_MS * 2 ** (consecutiveFailures - 1)), () => {
+      entry.timer = clock.after(backoffMs(FIRST_BACKOFF_MS, consecutiveFailures, MAX_BACKOFF_MS), () => {
         this.#markIdle(key, entry);
         onReady();
       });

@@ -4,6 +4,7 @@
 // arrive before the data that refers to them. A "head" says how far a database has been written. Its field `row` is the
 // pair record, which holds the roles of the two coordinators.
 
+import { backoffMs } from "../../core/model/backoff.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { StoredImage } from "../../core/model/image.ts";
@@ -53,7 +54,7 @@ export class Replicator {
   #committedPosition: number;
   #waiters: Waiter[] = [];
   #lastProgressAtMs: number;
-  #retryMs = FIRST_RETRY_MS;
+  #failures = 0;
   #retryAtMs = 0;
 
   constructor(context: PairContext, standby: NodeId, maySend: () => boolean) {
@@ -126,7 +127,7 @@ export class Replicator {
   reconnect(reason: string): void {
     this.#link.channel.disconnect(reason);
     this.#standbyHead = undefined;
-    [this.#retryMs, this.#retryAtMs] = [FIRST_RETRY_MS, 0];
+    [this.#failures, this.#retryAtMs] = [0, 0];
   }
 
   /** Rejects the writes that are not committed yet. */
@@ -142,11 +143,10 @@ export class Replicator {
     if (!this.#maySend() || runningTime.nowMs < this.#retryAtMs) return;
     try {
       await this.#sendMissing();
-      [this.error, this.#retryMs] = [undefined, FIRST_RETRY_MS];
+      [this.error, this.#failures] = [undefined, 0];
     } catch (error) {
       [this.error, this.#standbyHead] = [reasonOf(error), undefined];
-      this.#retryAtMs = runningTime.nowMs + this.#retryMs;
-      this.#retryMs = Math.min(2 * this.#retryMs, MAX_RETRY_MS);
+      this.#retryAtMs = runningTime.nowMs + backoffMs(FIRST_RETRY_MS, ++this.#failures, MAX_RETRY_MS);
     }
   }
 

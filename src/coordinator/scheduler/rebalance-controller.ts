@@ -2,6 +2,7 @@
 // waiting time is kept only in memory, so a coordinator restart resets it. Moves that have started are stored and
 // continue after a restart. It also brings companions (services that need one host) together again.
 
+import { backoffMs } from "../../core/model/backoff.ts";
 import type { ServiceId } from "../../core/model/ids.ts";
 import type { Service } from "../../core/model/records.ts";
 import { spreadServiceTasks } from "../../core/commands/rebalance.ts";
@@ -88,7 +89,7 @@ function updateCandidate(
 
 function waitMs({ attempts, isSeparated }: Candidate): number {
   if (isSeparated === true && attempts === 0) return 0;
-  return REBALANCE_DELAY_MS * 2 ** attempts;
+  return backoffMs(REBALANCE_DELAY_MS, attempts + 1, Infinity);
 }
 
 function isDue(candidate: Candidate | undefined, bootMs: number): boolean {

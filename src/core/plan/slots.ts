@@ -3,7 +3,6 @@
 // Pure.
 
 import { volumeNames } from "../facts/per-replica-volumes.ts";
-import { backoffMs } from "../facts/restarts.ts";
 import {
   runsBothVersions,
   isPausedByFailure,
@@ -13,6 +12,7 @@ import {
   formatRoundedDuration,
 } from "../facts/rollouts.ts";
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
+import { backoffMs } from "../model/backoff.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Rollout } from "../model/rollout.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";

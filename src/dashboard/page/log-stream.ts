@@ -3,6 +3,7 @@
 
 import { useEffect, useState } from "preact/hooks";
 import type { LogLine, LogNote, LogQuery } from "../../contract/tasks.ts";
+import { backoffMs } from "../../core/model/backoff.ts";
 import { mergeLines } from "../model/log-lines.ts";
 import type { Failure } from "../protocol.ts";
 import { BATCH_PAUSE_MS, clusterStore, pause, versionStore } from "./live.ts";
@@ -71,7 +72,7 @@ export function useLogs(request: LogRequest, isLive: boolean): LogState {
   useEffect(() => {
     let retryTimer: ReturnType<typeof setTimeout> | undefined;
     const retryLater = (): void => {
-      const delayMs = Math.min(RETRY_DELAY_MS.max, RETRY_DELAY_MS.initial * 2 ** retryCount);
+      const delayMs = backoffMs(RETRY_DELAY_MS.initial, retryCount + 1, RETRY_DELAY_MS.max);
       retryTimer ??= setTimeout(() => setRetryCount(retryCount + 1), delayMs);
     };
     // The new stream resends the notes that still apply. After a short wait, drop the notes that it did not resend.

@@ -5,6 +5,7 @@
 // rules. However, the node reports the routes as applied only after both stages, because until then the proxy may still
 // send requests to a task that was removed from load balancing.
 
+import { backoffMs } from "../../../src/core/model/backoff.ts";
 import { type DocumentVersion, compareDocumentVersions } from "../../../src/core/model/document-version.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -59,7 +60,7 @@ class NetworkDriver {
   readonly #loop: Loop;
   /** Undefined until the first view is applied. */
   #stopWatchCallbacks: readonly (() => void)[] | undefined;
-  #retryMs = FIRST_RETRY_MS;
+  #failedPasses = 0;
   /** The view that every controller has applied without a problem. The same view is not applied again. */
   #settledView: NetworkView | undefined;
   /** The views that the controllers have applied in the last pass, and its end. Undefined if it had a problem. */
@@ -156,8 +157,8 @@ class NetworkDriver {
     } else await this.#applyMeshOnly();
     // Problems that a controller reports after a successful apply are also retried with backoff.
     const isHealthy = this.#problems.size === 0;
-    const waitMs = isHealthy ? RECHECK_INTERVAL_MS : this.#retryMs;
-    this.#retryMs = isHealthy ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, MAX_RETRY_MS);
+    this.#failedPasses = isHealthy ? 0 : this.#failedPasses + 1;
+    const waitMs = isHealthy ? RECHECK_INTERVAL_MS : backoffMs(FIRST_RETRY_MS, this.#failedPasses, MAX_RETRY_MS);
     const tookMs = this.#context.clock.bootMs() - startedMs;
     const { factor, maxMs } = isHealthy ? PAUSE.recheck : PAUSE.retry;
     const delayMs = Math.max(waitMs, Math.min(factor * tookMs, maxMs));

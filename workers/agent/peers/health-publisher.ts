@@ -3,6 +3,7 @@
 // between, short heartbeats go to the peers that ask for them, and to older agents. In the protocol, a "speak" frame
 // authenticates this node, "same" is a heartbeat, and "heard" is the peer's acknowledgement.
 
+import { backoffMs } from "../../../src/core/model/backoff.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
@@ -189,7 +190,7 @@ class PeerConnection {
   #isUnreachable = false;
   /** The number of reports that the peer has not acknowledged yet. */
   #unacknowledgedCount = 0;
-  #reconnectDelayMs = FIRST_RECONNECT_MS;
+  #reconnects = 0;
   #reconnectTimer: Timer | undefined;
 
   constructor(context: HealthPublisherContext, peer: MeshNode) {
@@ -325,7 +326,7 @@ class PeerConnection {
     if (this.#stream !== stream) return;
     this.#lastResponseMs = this.#context.clock.bootMs();
     if (frame.type === "heard") {
-      this.#reconnectDelayMs = FIRST_RECONNECT_MS;
+      this.#reconnects = 0;
       if (this.#isAuthenticated) {
         this.#unacknowledgedCount -= 1;
         return;
@@ -376,7 +377,7 @@ class PeerConnection {
     if (this.#isStopped) return;
     const { log, clock, randomFraction } = this.#context;
     log.debug("no stream to a peer", { peer: this.#peer.name, reason });
-    this.#reconnectTimer = clock.after(this.#reconnectDelayMs * (0.5 + randomFraction() / 2), () => this.open());
-    this.#reconnectDelayMs = Math.min(this.#reconnectDelayMs * 2, MAX_RECONNECT_MS);
+    const delayMs = backoffMs(FIRST_RECONNECT_MS, ++this.#reconnects, MAX_RECONNECT_MS);
+    this.#reconnectTimer = clock.after(delayMs * (0.5 + randomFraction() / 2), () => this.open());
   }
 }

@@ -2,6 +2,7 @@
 // each connection, because events may have been missed. While Docker does not respond, it pauses the reconciler (the
 // loop that starts and stops containers).
 
+import { backoffMs } from "../../../src/core/model/backoff.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine, EngineEvent } from "../../../src/ports/container-engine.ts";
@@ -60,7 +61,7 @@ export class EngineWatch {
 
   /** Runs until `signal` aborts. */
   async run(signal: AbortSignal): Promise<void> {
-    let retryMs = FIRST_RETRY_MS;
+    let failures = 0;
     while (!signal.aborted) {
       const connection = new AbortController();
       this.#connection = connection;
@@ -68,7 +69,7 @@ export class EngineWatch {
       signal.addEventListener("abort", stop);
       try {
         await this.#engine.ping();
-        await this.#followEvents(connection, () => (retryMs = FIRST_RETRY_MS));
+        await this.#followEvents(connection, () => (failures = 0));
       } catch (error) {
         if (!signal.aborted) this.#markUnavailable(connection.signal.aborted ? connection.signal.reason : error);
       } finally {
@@ -76,8 +77,7 @@ export class EngineWatch {
         connection.abort();
       }
       if (signal.aborted) return this.#reconciler.pause();
-      await this.#clock.sleep(retryMs);
-      retryMs = Math.min(retryMs * 2, MAX_RETRY_MS);
+      await this.#clock.sleep(backoffMs(FIRST_RETRY_MS, ++failures, MAX_RETRY_MS));
     }
     // Start no more operations, because their results would not be observed.
     this.#reconciler.pause();

@@ -2,6 +2,7 @@
 // the difference in one transaction, and recreates the table if another program removed or edited it. It also tracks changes to
 // the containers' bridge and its ports.
 
+import { backoffMs } from "../../../../src/core/model/backoff.ts";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
@@ -82,7 +83,7 @@ export class FirewallController implements NetworkController {
   #loggedTimeoutError: string | undefined;
   readonly #queue = new SerialQueue();
   #bridgeTimer: Timer | undefined;
-  #bridgePollMs: number = BRIDGE_POLL_MS.min;
+  #quietBridgePolls = 0;
   #deferredCheck: Timer | undefined;
   #isClosed = false;
 
@@ -412,17 +413,16 @@ export class FirewallController implements NetworkController {
   }
 
   #resetBridgePolling(): void {
-    this.#bridgePollMs = BRIDGE_POLL_MS.min;
+    this.#quietBridgePolls = 0;
     this.#scheduleBridgeCheck();
   }
 
   #scheduleBridgeCheck(): void {
     this.#bridgeTimer?.cancel();
     if (this.#isClosed) return;
-    this.#bridgeTimer = this.#deps.clock.after(this.#bridgePollMs, () => {
-      this.#bridgePollMs = this.#deps.antiSpoofing.areAllPortsRestricted
-        ? Math.min(2 * this.#bridgePollMs, BRIDGE_POLL_MS.max)
-        : BRIDGE_POLL_MS.min;
+    const delayMs = backoffMs(BRIDGE_POLL_MS.min, this.#quietBridgePolls + 1, BRIDGE_POLL_MS.max);
+    this.#bridgeTimer = this.#deps.clock.after(delayMs, () => {
+      this.#quietBridgePolls = this.#deps.antiSpoofing.areAllPortsRestricted ? this.#quietBridgePolls + 1 : 0;
       this.#scheduleBridgeCheck();
       void this.#checkBridge();
     });

@@ -3,7 +3,7 @@
 // while idle. A watcher only signals that a check is needed, not what changed.
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { backoffMs } from "../../../../src/core/facts/restarts.ts";
+import { backoffMs } from "../../../../src/core/model/backoff.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { type ForeignEdits, MARKER_TABLE } from "./foreign-edits.ts";

@@ -1,6 +1,7 @@
 // Closes the ingress proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task
 // stops only when it has no open connections, so idle connections would delay its shutdown.
 
+import { backoffMs } from "../../../../src/core/model/backoff.ts";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
@@ -30,11 +31,11 @@ export class IdleConnectionCloser {
   }
 
   /** Schedules a check, and repeats it while removed servers still have connections. */
-  scheduleClose(delayMs: number = INITIAL_DELAY_MS): void {
+  scheduleClose(attempt: number = 1): void {
     this.#timer?.cancel();
-    this.#timer = this.#clock.after(delayMs, () => {
+    this.#timer = this.#clock.after(backoffMs(INITIAL_DELAY_MS, attempt, MAX_DELAY_MS), () => {
       this.#queue
-        .run(() => this.#closeOrRetry(delayMs))
+        .run(() => this.#closeOrRetry(attempt))
         .catch((error: unknown) => this.#log.warn("cannot close idle connections", { reason: reasonOf(error) }));
     });
   }
@@ -43,9 +44,9 @@ export class IdleConnectionCloser {
     this.#timer?.cancel();
   }
 
-  async #closeOrRetry(lastDelayMs: number): Promise<void> {
+  async #closeOrRetry(attempt: number): Promise<void> {
     const workers = await this.#proxy.workers();
     if (workers === undefined || (await this.#proxy.closeIdleConnections(workers))) return;
-    this.scheduleClose(Math.min(2 * lastDelayMs, MAX_DELAY_MS));
+    this.scheduleClose(attempt + 1);
   }
 }
