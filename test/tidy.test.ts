@@ -234,6 +234,7 @@ describe("style", () => {
     ["another writer of a volume's copies", "src/api/planted.ts", `${HEADER}const a = { ...pin, copies: [] };\n`],
     ["a formula for a delay that doubles", "src/api/planted.ts", `${HEADER}const a = FIRST_MS * 2 ** failures;\n`],
     ["a delay that doubles itself", "src/api/planted.ts", `${HEADER}retryMs = Math.min(retryMs * 2, MAX_MS);\n`],
+    ["a file that is replaced by hand", "src/api/planted.ts", `${HEADER}await rename(\`\${path}.new\`, path);\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

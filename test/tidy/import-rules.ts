@@ -41,10 +41,11 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
     "swarm-import",
     "ssh",
     "images",
+    "disk",
   ],
   coordinator: [...BELOW_ADAPTERS, "store", "ssh", "auth", "certificates", "api", "images", "disk", "dashboard"],
   "workers/agent": [...BELOW_ADAPTERS, "auth", "images", "disk"],
-  "workers/store": [...BELOW_ADAPTERS, "store", "migrations"],
+  "workers/store": [...BELOW_ADAPTERS, "store", "migrations", "disk"],
   "workers/compose": [...BELOW_ADAPTERS, "compose", "dashboard"],
   main: ["coordinator", "cli", "workers/agent"],
 };

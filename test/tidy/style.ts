@@ -161,6 +161,11 @@ export const RULES: readonly Rule[] = [
     /(Ms|_MS) \* 2 \*\*|\b(\w+Ms) = .*(\b2 \* (this\.#)?\2|\2 \* 2)\b/,
     sourceExcept("src/core/model/backoff.ts"),
   ),
+  never(
+    "replaces a file with `replaceFile`",
+    /\brename(Sync)?\(`[^`]*\.new`/,
+    sourceExcept("src/disk/replace-file.ts"),
+  ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(
     "waits for ports only where the simulator runs it",

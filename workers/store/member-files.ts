@@ -4,12 +4,13 @@
 // - a few small files that are not replicated.
 
 import { Database } from "bun:sqlite";
-import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DavitError } from "../../src/core/model/errors.ts";
+import { replaceFileSync } from "../../src/disk/replace-file.ts";
+import { syncPath } from "../../src/disk/sync.ts";
 import { MIGRATIONS } from "../../src/store/migrations.ts";
 import { checkAppliedMigrations } from "./migrate.ts";
-import { syncPath } from "./private-files.ts";
 
 /** A disk writes one sector atomically. */
 const SECTOR_BYTES = 512;
@@ -29,8 +30,7 @@ export function writeSmallFile(dataDir: string, name: string, json: string): voi
   const path = join(dataDir, name);
   const text = json.padEnd(SECTOR_BYTES);
   try {
-    writeSynced(`${path}.new`, text);
-    renameSync(`${path}.new`, path);
+    replaceFileSync(path, text);
   } catch (error) {
     const isFull = (error as NodeJS.ErrnoException).code === "ENOSPC";
     if (!isFull || text.length > SECTOR_BYTES || !existsSync(path)) throw error;

@@ -5,7 +5,8 @@ import { Database } from "bun:sqlite";
 import { readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import type { Epoch } from "../../src/core/model/lease.ts";
-import { createPrivateFile, syncPath } from "./private-files.ts";
+import { syncPath } from "../../src/disk/sync.ts";
+import { createPrivateFile } from "./private-files.ts";
 
 /**
  * Writes the pre-migration database atomically and syncs it to disk. Replaces an earlier file of the same schema

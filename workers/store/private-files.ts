@@ -1,7 +1,7 @@
 // Makes the database files readable only by their owner, even in a directory that others can access. SQLite gives the
 // write-ahead log the same mode as the database.
 
-import { chmodSync, closeSync, existsSync, fsyncSync, openSync, readdirSync, statSync } from "node:fs";
+import { chmodSync, closeSync, existsSync, openSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 
 /**
@@ -10,13 +10,6 @@ import { basename, dirname, join } from "node:path";
  */
 export function createPrivateFile(path: string): void {
   if (!existsSync(path)) closeSync(openSync(path, "wx", 0o600));
-}
-
-/** Syncs a file, or a directory's entries, to disk. */
-export function syncPath(path: string): void {
-  const file = openSync(path, "r");
-  fsyncSync(file);
-  closeSync(file);
 }
 
 /**

@@ -4,8 +4,8 @@
 
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { syncPath } from "../../src/disk/sync.ts";
 import { lockFile } from "./file-lock.ts";
-import { syncPath } from "./private-files.ts";
 
 /**
  * Matches the database, its log, the copies of the database from before schema migrations, the key, and the identity

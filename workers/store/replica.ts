@@ -6,11 +6,11 @@ import { renameSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { DatabaseHead, PairRecord } from "../../src/core/pair/pair-record.ts";
+import { syncPath } from "../../src/disk/sync.ts";
 import type { RecordedWrite } from "../../src/ports/pair.ts";
 import type { Connection, RecordedStatement } from "./connection.ts";
 import { archiveReplacedDatabase, stageDatabaseCopy } from "./member-files.ts";
 import { readDatabaseHead } from "./pair-record.ts";
-import { syncPath } from "./private-files.ts";
 import { storageError } from "./storage-error.ts";
 import { markInUse, withoutInUseMark } from "./wal-mark.ts";
 

@@ -4,8 +4,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { renameDurably } from "../../disk/sync.ts";
 import type { SshFiles } from "../../ssh/config/resolve.ts";
-import { renameDurably } from "../system/durable-rename.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

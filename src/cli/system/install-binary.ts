@@ -14,8 +14,8 @@ import {
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
+import { renameDurably } from "../../disk/sync.ts";
 import { type CliContext, printResult } from "../context.ts";
-import { renameDurably } from "./durable-rename.ts";
 import { DEBIAN_BINARY_PATH } from "./unit.ts";
 
 const DEFAULT_PATH = "/usr/local/bin/davit";

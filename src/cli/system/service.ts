@@ -7,11 +7,11 @@ import { networkInterfaces } from "node:os";
 import { dirname } from "node:path";
 import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { renameDurably, syncPath } from "../../disk/sync.ts";
 import { readFileOrEmpty } from "../../ssh/local-file.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
-import { renameDurably, syncPath } from "./durable-rename.ts";
 import { DATA_DIR, type Machine, OPTIONS_FILE, parseServiceOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;

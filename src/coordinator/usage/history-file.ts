@@ -2,11 +2,10 @@
 // and is not part of any backup. The file holds one line of JSON followed by the values of each time series. The file
 // is gzipped, so gzip's checksum detects corruption. A write replaces the file atomically by renaming.
 
-import { readFile, rename, rm } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { writeSynced } from "../../disk/write-synced.ts";
 import {
   emptyHistory,
   emptySeries,
@@ -15,6 +14,7 @@ import {
   METRIC_LENGTH,
   SERIES_LENGTH,
 } from "../../core/usage/history.ts";
+import { replaceFile } from "../../disk/replace-file.ts";
 
 const FORMAT_VERSION = 2;
 /** The length of a series in each format. Format 1 lacks the last metric, the number of replicas. */
@@ -44,8 +44,7 @@ export function createHistoryFile(dataDir: string): HistoryFile {
     },
     write: async (history) => {
       try {
-        await writeSynced(`${path}.new`, await promisify(gzip)(encode(history)), 0o600);
-        await rename(`${path}.new`, path);
+        await replaceFile(path, await promisify(gzip)(encode(history)));
       } finally {
         // Delete a partial file, because on a full disk the database needs the space.
         await rm(`${path}.new`, { force: true });

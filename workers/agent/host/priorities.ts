@@ -2,8 +2,8 @@
 // a busy host still sends heartbeats. The settings are systemd drop-ins. The agent writes them at each start, because
 // one file name contains the ID of the host's `davit` user. With cgroup v1, only the CPU and disk settings take effect.
 
-import { chmod, mkdir, readFile, rename } from "node:fs/promises";
-import { writeSynced } from "../../../src/disk/write-synced.ts";
+import { chmod, mkdir, readFile } from "node:fs/promises";
+import { replaceFile } from "../../../src/disk/replace-file.ts";
 import { WIREGUARD_UNIT_NAME } from "../network/mesh/wireguard-unit.ts";
 import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 
@@ -56,11 +56,9 @@ export async function applyPriorities(run: RunHostCommand, unitDirectory: string
     const text = `# Written by davit. To override a setting, run: systemctl edit ${unit}\n${settings}\n`;
     if ((await readFile(path, "utf8").catch(() => "")) === text) continue;
     await mkdir(`${unitDirectory}/${unit}.d`, { recursive: true });
-    await writeSynced(`${path}.new`, text, 0o600);
     // The agent's umask would hide the file from `systemctl cat` for other users.
     await chmod(`${unitDirectory}/${unit}.d`, 0o755);
-    await chmod(`${path}.new`, 0o644);
-    await rename(`${path}.new`, path);
+    await replaceFile(path, text, { mode: 0o644 });
     hasChanged = true;
   }
   if (hasChanged) await runOrThrow(run, action, ["systemctl", "daemon-reload"], { timeoutMs: 60_000 });

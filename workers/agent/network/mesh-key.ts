@@ -2,8 +2,9 @@
 // stored in a file that only root can read, and never leaves the node. Only the public key is reported.
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
-import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { DavitError } from "../../../src/core/model/errors.ts";
+import { replaceFileSync } from "../../../src/disk/replace-file.ts";
 
 const KEY_BYTES = 32;
 /** The bytes that precede the key in the PKCS #8 and SPKI encodings of X25519 (RFC 8410). */
@@ -19,11 +20,7 @@ export function ensureMeshKey(path: string): string {
   if (existingKey !== undefined) return publicKeyOf(existingKey, path);
   const { privateKey } = generateKeyPairSync("x25519");
   const generatedKey = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
-  const fd = openSync(`${path}.new`, "w", 0o600);
-  writeSync(fd, `${generatedKey}\n`);
-  fsyncSync(fd);
-  closeSync(fd);
-  renameSync(`${path}.new`, path);
+  replaceFileSync(path, `${generatedKey}\n`);
   return publicKeyOf(generatedKey, path);
 }
 

@@ -3,8 +3,9 @@
 // to run commands beside it, also after a restart of the agent. Only root can enter the folder.
 
 import { existsSync } from "node:fs";
-import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
+import { replaceFile } from "../../../src/disk/replace-file.ts";
 import type { HostPathsByTarget } from "../../../src/ports/container-engine.ts";
 import type { ProgramUnit } from "./units.ts";
 
@@ -45,10 +46,8 @@ export class ProgramFolders {
   }
 
   async write(name: string, file: string, text: string): Promise<void> {
-    const path = `${this.path(name)}/${file}`;
     await mkdir(this.path(name), { recursive: true, mode: 0o700 });
-    await writeFile(`${path}.new`, text, { mode: 0o600 });
-    await rename(`${path}.new`, path);
+    await replaceFile(`${this.path(name)}/${file}`, text, { isSynced: false });
   }
 
   save<Kind extends keyof Records>(name: string, kind: Kind, record: Records[Kind]): Promise<void> {

@@ -2,12 +2,12 @@
 // files are lost at reboot. Leases and logins are volatile, because they must not survive a reboot. A file name may
 // include a directory, such as "configs/ab".
 
-import { renameSync, writeFileSync } from "node:fs";
-import { type FileHandle, mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";
+import { mkdir, opendir, readdir, readFile, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
+import { replaceFile, replaceFileSync } from "../../../src/disk/replace-file.ts";
 import { DiskReserve } from "../../../src/disk/reserve.ts";
-import { type FilePermissions, writeFolder } from "./write-folder.ts";
+import { type FilePermissions, syncDirectory, writeFolder } from "./write-folder.ts";
 
 export interface AgentDisk {
   /** Returns undefined if the file does not exist. */
@@ -59,10 +59,8 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
     },
     readVolatile: (name) => readIfExists(join(runtimeDir, name)),
     async writeVolatile(name, text) {
-      const path = join(runtimeDir, name);
       // synchronous on purpose: this writes to tmpfs every few seconds, and the thread pool would be slower
-      writeFileSync(`${path}.new`, text, { mode: 0o600 });
-      renameSync(`${path}.new`, path);
+      replaceFileSync(join(runtimeDir, name), text, { isSynced: false });
     },
     async writeVolatileMount(name, bytes, ownership) {
       const path = join(runtimeDir, name);
@@ -106,42 +104,20 @@ async function listIfExists(path: string): Promise<readonly string[]> {
   }
 }
 
-/** Writes atomically. The file is on disk when this resolves. */
+/** Writes atomically, and creates the directory if that is missing. The file is on disk when this resolves. */
 export async function writeDurably(
   path: string,
   contents: string | Uint8Array,
   ownership?: FilePermissions,
 ): Promise<void> {
-  const file = await createFile(`${path}.new`);
   try {
-    await file.writeFile(contents);
-    if (ownership !== undefined) {
-      await file.chown(ownership.uid, ownership.gid);
-      // chmod after chown, because chown clears the setuid and setgid bits
-      await file.chmod(ownership.mode);
-    }
-    // Bun's `writeFile` with `flush` would be one call, but it ignores a failed sync.
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(`${path}.new`, path);
-  // the rename is durable only after the directory is synced
-  const directory = await open(dirname(path), "r");
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
-  }
-}
-
-/** Opens an empty file for writing, and creates its directory if that is missing. */
-async function createFile(path: string): Promise<FileHandle> {
-  try {
-    return await open(path, "w", 0o600);
+    await replaceFile(path, contents, ownership);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    const { code, syscall } = error as NodeJS.ErrnoException;
+    if (code !== "ENOENT" || syscall !== "open") throw error;
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-    return await open(path, "w", 0o600);
+    await replaceFile(path, contents, ownership);
   }
+  // the rename is durable only after the directory is synced
+  await syncDirectory(dirname(path));
 }

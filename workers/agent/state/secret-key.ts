@@ -2,20 +2,15 @@
 // A copy of /var/lib/davit alone therefore reveals no secret. The key never leaves the node.
 
 import { randomBytes } from "node:crypto";
-import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { ENCRYPTION_KEY_BYTES, encrypt, decrypt } from "../../../src/auth/encryption.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
+import { replaceFileSync } from "../../../src/disk/replace-file.ts";
 import type { Cipher } from "./secret-store.ts";
 
 /** Reads the key, creating it first if it does not exist. */
 export function ensureSecretKey(path: string): Uint8Array {
-  if (!existsSync(path)) {
-    const fd = openSync(`${path}.new`, "w", 0o600);
-    writeSync(fd, randomBytes(ENCRYPTION_KEY_BYTES));
-    fsyncSync(fd);
-    closeSync(fd);
-    renameSync(`${path}.new`, path);
-  }
+  if (!existsSync(path)) replaceFileSync(path, randomBytes(ENCRYPTION_KEY_BYTES));
   const key = new Uint8Array(readFileSync(path));
   if (key.length === ENCRYPTION_KEY_BYTES) return key;
   throw new DavitError("storage_failed", `cannot read the key of this node's secrets: ${path} is damaged`, {

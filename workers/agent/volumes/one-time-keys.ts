@@ -2,8 +2,9 @@
 // authorized_keys file that holds the cluster's key, because that is the only file that every host's SSH server is
 // known to read. The file is replaced atomically, so a crash or a full disk cannot lock the coordinator out.
 
-import { open, readFile, rename } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "../../../src/core/protocol/one-time-keys.ts";
+import { replaceFile } from "../../../src/disk/replace-file.ts";
 import { readProgramOutput } from "./program.ts";
 
 export const SSH_USER = "davit";
@@ -64,13 +65,5 @@ async function writeKeys(path: string): Promise<void> {
   const permanentLines = (await readFile(path, "utf8"))
     .split("\n")
     .filter((line) => line !== "" && !isOneTimeKeyLine(line));
-  const file = await open(`${path}.new`, "w");
-  try {
-    await file.chmod(0o644);
-    await file.writeFile(`${[...permanentLines, ...[...authorizedLines].flat()].join("\n")}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(`${path}.new`, path);
+  await replaceFile(path, `${[...permanentLines, ...[...authorizedLines].flat()].join("\n")}\n`, { mode: 0o644 });
 }

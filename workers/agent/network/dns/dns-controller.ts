@@ -2,12 +2,12 @@
 // address, and writes each task's resolv.conf. That file is created before the container, and later updated in place,
 // because a bind mount keeps referring to the original file.
 
-import { chmod, mkdir, open, readdir, rm } from "node:fs/promises";
+import { mkdir, open, readdir, rm } from "node:fs/promises";
 import { deepEqual } from "../../../../src/core/model/canonical.ts";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
-import { writeSynced } from "../../../../src/disk/write-synced.ts";
+import { writeSynced } from "../../../../src/disk/replace-file.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
@@ -206,12 +206,8 @@ function listenError(address: string, cause: unknown): DavitError {
 async function writeInPlace(path: string, text: string): Promise<void> {
   const currentText = await readIfExists(path);
   if (currentText === text) return;
-  if (currentText === undefined) {
-    await writeSynced(path, text, 0o600);
-    // The agent's umask restricts the mode at creation, but programs of any user must be able to read the file.
-    await chmod(path, 0o644);
-    return;
-  }
+  // The agent's umask restricts the mode at creation, but programs of any user must be able to read the file.
+  if (currentText === undefined) return await writeSynced(path, text, { mode: 0o644 });
   const file = await open(path, "r+");
   try {
     await file.write(text, 0);

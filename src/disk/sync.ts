@@ -1,5 +1,5 @@
-// Renames a file and syncs it to disk, so that it survives a power cut. Without a sync, the file may have the right
-// name and size after the next boot, but contain only zeros.
+// Syncs files and directories to disk, so that they survive a power cut. Without a sync, a file may have the right name
+// and size after the next boot, but contain only zeros.
 
 import { closeSync, fsyncSync, openSync, renameSync } from "node:fs";
 import { dirname } from "node:path";
