@@ -22,8 +22,8 @@ import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
 import { waitForRoutes } from "./route-propagation.ts";
 import type * as contract from "../contract/ingress.ts";
-import { summarizeService, serviceView, tasksByService } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
+import { serviceView, summarizeService, tasksByService } from "./service-views.ts";
 import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 import { unservedRoutes } from "./unserved-routes.ts";
 

@@ -32,9 +32,9 @@ import type { State, World } from "../core/model/world.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
 import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
+import { summarizeService } from "./service-views.ts";
 import { mayFitSoon } from "./unplaced-tasks.ts";
 import type { ServiceSummary } from "./service-summary.ts";
-import { summarizeService } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 
 /** After this many failed attempts, a task counts as failing persistently. */

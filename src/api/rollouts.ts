@@ -15,8 +15,8 @@ import type { Rollout } from "../core/model/rollout.ts";
 import type { State, World } from "../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/rollouts.ts";
-import { summarizeService, serviceView } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
+import { serviceView, summarizeService } from "./service-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {

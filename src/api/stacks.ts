@@ -21,7 +21,7 @@ import type * as contract from "../contract/stacks.ts";
 import type { Actor } from "./context.ts";
 import { withImageDigests } from "./image-digests.ts";
 import { encryptSecrets } from "./secrets.ts";
-import { serviceViews } from "./services.ts";
+import { serviceViews } from "./service-views.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";

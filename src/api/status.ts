@@ -24,7 +24,7 @@ import { visibleGrantViews } from "./grants.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
 import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
-import { serviceViews } from "./services.ts";
+import { serviceViews } from "./service-views.ts";
 import { taskView } from "./tasks.ts";
 import { volumeDeletionViews } from "./volumes/volume-views.ts";
 import { volumeViews } from "./volumes/volume-views.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { progressView } from "../../src/api/progress.ts";
-import { serviceViews } from "../../src/api/services.ts";
+import { serviceViews } from "../../src/api/service-views.ts";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { withoutIdleReplicas } from "../../src/core/model/scale.ts";

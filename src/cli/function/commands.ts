@@ -13,7 +13,7 @@ import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } fro
 import { type OpenLogStream, printLogs } from "../logs/print.ts";
 import { identifyProject } from "../project/identity.ts";
 import { confirmDeployment } from "../project/other-project.ts";
-import { deployStack } from "../stack/commands.ts";
+import { deployStack } from "../stack/deploy.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { checkKeepsData } from "./files-deploy.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { serviceProblem } from "../../../src/api/service-problem.ts";
-import { summarizeService } from "../../../src/api/services.ts";
+import { summarizeService } from "../../../src/api/service-views.ts";
 import type { ServiceView } from "../../../src/contract/services.ts";
 import { resolveService } from "../../../src/core/commands/resolve.ts";
 import { restartService, rollbackService, scaleService } from "../../../src/core/commands/services.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { progressView } from "../../../../src/api/progress.ts";
-import { serviceViews } from "../../../../src/api/services.ts";
+import { serviceViews } from "../../../../src/api/service-views.ts";
 import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
 import type { PortSpec } from "../../../../src/core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";

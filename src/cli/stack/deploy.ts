@@ -1,0 +1,303 @@
+// Defines `davit deploy`, which loads a stack, sends it, prints the plan and waits for the services.
+
+import { buildCommand } from "@stricli/core";
+import type { ServiceView } from "../../contract/services.ts";
+import type { DeployView } from "../../contract/stacks.ts";
+import { mapAt, type MapNode } from "../../compose/tree/node.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
+import {
+  COMPOSE_FLAGS,
+  type ComposeFlags,
+  type ComposeResult,
+  createVolumeFinder,
+  readCompose,
+} from "../compose-files.ts";
+import { type CliContext, JSON_FLAG, printTargetCluster, printInfo, printResult, printJson } from "../context.ts";
+import { requireFunctionSupport } from "../function/find.ts";
+import { completeProjectServiceNames } from "../project/project.ts";
+import { confirmDeployment } from "../project/other-project.ts";
+import { variadicRefArgument } from "../refs.ts";
+import { formatHostPort } from "../render/tasks.ts";
+import { isDetached } from "../poll.ts";
+import {
+  withAcceptedVersion,
+  type AwaitedService,
+  withExpectedVersion,
+  WAIT_FLAGS,
+  type WaitFlags,
+  waitUnlessDetached,
+} from "../wait.ts";
+import {
+  checkDeployArguments,
+  COMPOSE_UP_FLAGS,
+  type ComposeUpFlags,
+  withAwaitedCompletions,
+  withOnlyServices,
+} from "./deploy-arguments.ts";
+import { withSourceLocations } from "../../compose/error-locations.ts";
+import { buildImages, describeUnbuiltImages } from "./build.ts";
+import { readGitSource } from "./git-source.ts";
+import { withoutUnsupportedFields } from "./older-coordinator.ts";
+import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
+import { readSecrets } from "./secrets.ts";
+import { warnOfInactiveProfiles } from "./inactive-profiles.ts";
+import { uploadFolders } from "./upload-folders.ts";
+import { createVolumeWarner } from "./unmounted-volumes.ts";
+import { isAnyAddress } from "../../core/model/published-port.ts";
+
+type DeployFlags = ComposeFlags &
+  WaitFlags & {
+    readonly build: boolean;
+    readonly pull: boolean;
+    readonly forceRecreate: boolean;
+    readonly dryRun: boolean;
+    readonly json: boolean;
+    readonly expires?: string;
+  } & ComposeUpFlags;
+
+/** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
+export const deploy = buildCommand<DeployFlags, string[], CliContext>({
+  docs: {
+    brief: "deploy or update a stack from Compose files",
+    fullDescription:
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services and the ones that must complete before them, such as a migration; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
+  },
+  parameters: {
+    aliases: { f: "file", p: "name" },
+    positional: {
+      ...variadicRefArgument("SERVICE", "deploy only these services of the Compose file", completeProjectServiceNames),
+      minimum: 0,
+    },
+    flags: {
+      ...COMPOSE_FLAGS,
+      ...WAIT_FLAGS,
+      ...COMPOSE_UP_FLAGS,
+      build: {
+        kind: "boolean",
+        brief: "build images with this machine's Docker first, and send them to the cluster or their registry",
+        default: false,
+      },
+      expires: EXPIRES_FLAG,
+      pull: {
+        kind: "boolean",
+        brief: "update the services whose tag has a newer image in its registry",
+        default: false,
+      },
+      forceRecreate: { kind: "boolean", brief: "also replace the tasks of unchanged services", default: false },
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func(flags, ...names) {
+    checkDeployArguments(flags, names);
+    const compose = await readCompose(
+      this,
+      { ...flags, requestedServices: names },
+      createVolumeFinder(this, flags.forceRecreate && names.length === 0),
+    );
+    if (names.length === 0) await warnOfInactiveProfiles(this, compose);
+    const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
+    const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, selectedNames);
+    const secretValues = await readSecrets(this, secrets);
+    const withSecrets = (stack: StackSpec): StackSpec =>
+      secretValues.length === 0 ? stack : { ...stack, secrets: secretValues };
+    const serviceNames = [...(mapAt(merged, "services")?.entries.keys() ?? [])].map(
+      (key) => `${loadedStack.name}_${key}`,
+    );
+    const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
+    if (!(await confirmDeployment(this, deployment, flags))) return;
+    const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
+      const stack = withSecrets(await buildImages(context, loadedStack, builds, { ...flags, dryRun }));
+      await deployStack(
+        context,
+        { ...compose, stack, isPartial: names.length > 0 },
+        { ...flags, dryRun, detach: flags.detach && !flags.wait },
+      );
+    };
+    // --expires creates a preview (a temporary stack). The coordinator refuses a preview that has the name of a
+    // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign the
+    // permanent stack's image names to the new images.
+    if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(this), true);
+    await buildAndDeploy(this, flags.dryRun);
+  },
+});
+
+function withoutOutput(context: CliContext): CliContext {
+  const discard = { write: () => undefined };
+  return { ...context, process: { stdout: discard, stderr: discard } };
+}
+
+type LoadedStack = Pick<ComposeResult, "stack" | "merged" | "folders" | "writableFolders" | "directory" | "project"> & {
+  readonly isPartial?: boolean;
+};
+
+/** Deploys a stack, prints the plan, and waits for its services. */
+export async function deployStack(
+  context: CliContext,
+  loaded: LoadedStack,
+  flags: WaitFlags &
+    Pick<DeployFlags, "dryRun" | "json" | "expires"> &
+    Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
+): Promise<void> {
+  const client = await context.client();
+  const { stack, merged, directory, project, isPartial = false } = loaded;
+  await requireFunctionSupport(client, stack);
+  const servicesBefore = await client("GET /v1/services", { stack: stack.name });
+  if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
+  const source = await readGitSource(context, directory);
+  const body = await withoutUnsupportedFields(client, { ...stack, project, ...(source && { source }) });
+  const lifetime = await lifetimeQuery(client, flags.expires);
+  printTargetCluster(context);
+  const warnAboutVolumes = await createVolumeWarner(context, stack);
+  const query = { name: stack.name, partial: isPartial, ...(flags.pull === true ? { pull: true } : {}), ...lifetime };
+  const { plan, editedNames } = await sendStack(context, { ...loaded, stack: body }, flags.dryRun, (request) =>
+    client("PUT /v1/stacks/{name}", { ...query, ...request }),
+  ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
+  if (flags.json) printJson(context, plan);
+  else printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
+  await warnAboutVolumes(plan);
+  if (flags.dryRun) return;
+  // Also wait for the removal of services that are no longer in the file.
+  const servicesAfter = await client("GET /v1/services", { stack: stack.name });
+  const withExpectedVersions = servicesAfter.map((service): AwaitedService => {
+    // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
+    // before the deployment. Use the plan to decide whether a service was unchanged. The service's current version
+    // cannot show that, because a failed update may already have been rolled back.
+    const isUnchanged = plan.steps.some(
+      ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
+    );
+    const before = isUnchanged ? servicesBefore.find(({ id }) => id === service.id) : undefined;
+    const startsNoRun = stack.services.some(({ name, job }) => name === service.name && job?.schedule !== undefined);
+    return { ...(before && withAcceptedVersion(before)), ...withExpectedVersion(service), startsNoRun };
+  });
+  const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
+  const awaitedServices = [...services.values()].filter(
+    ({ name }) => !isPartial || stack.services.some((spec) => spec.name === name),
+  );
+  // The tasks that start after an import are not monitored. Those of a restart are, so a crash fails the deployment.
+  const toRestart = awaitedServices.filter(({ name }) => flags.forceRecreate === true || editedNames.includes(name));
+  awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
+  const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
+  await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
+  if (flags.detach || isDetached(context)) return;
+  await warnAboutVolumes(plan, true);
+  await printPorts(context, servicesAfter, plan);
+}
+
+/** Sends the folders first, so that new tasks and migrations see the edited files. Names the services that mount them. */
+async function sendStack(
+  context: CliContext,
+  { stack, folders, writableFolders = [] }: LoadedStack,
+  dryRun: boolean,
+  put: (request: { readonly body: StackSpec; readonly dryRun: boolean }) => Promise<DeployView>,
+): Promise<{ readonly plan: DeployView; readonly editedNames: readonly string[] }> {
+  const { importFolder, planFolderImports } = await import("./edited-folders.ts");
+  const { stack: body, imports } = await planFolderImports(context, stack, writableFolders);
+  await uploadFolders(context, body, folders, dryRun);
+  if (!dryRun && imports.length > 0) {
+    // A stack that is refused must change no files.
+    await put({ body, dryRun: true });
+    for (const folderImport of imports) await importFolder(context, folderImport);
+  }
+  const edited = stack.volumes.filter((volume) => imports.some(({ folder }) => folder.path === volume.folder?.path));
+  const editedNames = stack.services
+    .filter(({ template }) =>
+      template.container.mounts.some(
+        (mount) => mount.kind === "volume" && edited.some(({ name }) => name === mount.volume),
+      ),
+    )
+    .map(({ name }) => name);
+  return { plan: await put({ body, dryRun }), editedNames };
+}
+
+/**
+ * Restarts the existing services whose tasks the deployment does not replace. Jobs are skipped.
+ */
+async function restartUnchanged(
+  context: CliContext,
+  { steps }: DeployView,
+  services: readonly AwaitedService[],
+): Promise<readonly AwaitedService[]> {
+  const client = await context.client();
+  const restarted: AwaitedService[] = [];
+  for (const { id, name, expected } of services) {
+    const step = steps.find(({ subject }) => subject.kind === "service" && subject.name === name);
+    if (expected === undefined || isJobMode(expected.mode) || step?.kind === "create" || step?.replacesTasks !== false)
+      continue;
+    restarted.push(withExpectedVersion(await client("POST /v1/services/{ref}/restart", { ref: id })));
+    printInfo(context, `restarting ${name}`);
+  }
+  return restarted;
+}
+
+/**
+ * Waits for the deployed services. If the deployment updated several services and then fails, the error suggests
+ * `davit stack rollback`, which rolls back all updated services.
+ */
+function waitForDeployment(
+  context: CliContext,
+  { stack, steps }: DeployView,
+  services: readonly AwaitedService[],
+  flags: WaitFlags,
+  hasEditedFiles: boolean,
+): Promise<void> {
+  if (hasEditedFiles) return waitUnlessDetached(context, services, { ...flags, rollbackCommand: false });
+  const updates = steps.filter(({ kind, subject }) => kind === "update" && subject.kind === "service");
+  const rollback = updates.length > 1 ? { rollbackCommand: `davit stack rollback ${stack}` } : {};
+  return waitUnlessDetached(context, services, { ...flags, ...rollback });
+}
+
+/** Lists the published ports of the new and changed services. */
+async function printPorts(context: CliContext, services: readonly ServiceView[], { steps }: DeployView): Promise<void> {
+  const published = services.filter(
+    ({ name, publishedPorts = [] }) =>
+      publishedPorts.length > 0 && steps.some(({ kind, subject }) => kind !== "unchanged" && subject.name === name),
+  );
+  if (published.length === 0) return;
+  const client = await context.client();
+  // The deployment has succeeded, so a failure of this request must not fail the command.
+  const nodes = await client("GET /v1/nodes").catch(() => []);
+  const hasEdgeNodes = nodes.some(({ edge }) => edge !== undefined);
+  const where = hasEdgeNodes ? "every node of the main site and of the sites where it runs" : "every node";
+  const placeOf = (hostIp = ""): string =>
+    isAnyAddress(hostIp) || hostIp.startsWith("127.") ? where : "a node only if it has that address";
+  for (const { name, publishedPorts = [] } of published)
+    for (const [place, ports] of Map.groupBy(publishedPorts, ({ hostIp }) => placeOf(hostIp)))
+      printInfo(context, `${name} is published on ${place}: ${ports.map(formatHostPort).join(" ")}`);
+}
+
+/**
+ * Handles a stack in which the selected Compose profiles enable no service. Throws if the stack has no deployed
+ * services, because the usual "nothing to change" would look like a success. Otherwise it warns that the deployed
+ * services will be removed.
+ */
+async function reportNoActiveServices(
+  context: CliContext,
+  { name }: StackSpec,
+  merged: MapNode,
+  hasServices: boolean,
+): Promise<void> {
+  const { describeNeededProfiles } = await import("../../compose/profiles.ts");
+  const reason = `no service is active: ${describeNeededProfiles(merged)}`;
+  if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
+  printInfo(context, `warning: ${reason}. This removes the stack's services`);
+}
+
+const STEP_SYMBOLS = { create: "+", update: "~", remove: "-", unchanged: "=" } as const;
+
+/** Renders the plan of a deployment, one line per step. */
+export function renderPlan(plan: DeployView): string {
+  const lines = plan.steps.map(
+    ({ kind, subject, description }) =>
+      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${describeUnbuiltImages(description)}`}`,
+  );
+  const changes = plan.steps.filter((step) => step.kind !== "unchanged").length;
+  const summary =
+    changes === 0
+      ? `${plan.stack}: nothing to change`
+      : `${plan.stack}: ${changes} ${changes === 1 ? "change" : "changes"}${plan.dryRun ? " (dry run: nothing was done)" : ""}`;
+  const expiry = plan.expiresAt === undefined ? [] : [describeExpiry(plan.stack, plan.expiresAt)];
+  return [summary, ...lines.map((line) => `  ${line}`), ...expiry].join("\n");
+}
