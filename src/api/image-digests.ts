@@ -9,7 +9,7 @@ import { mainSiteNodes } from "../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
 import { optionalField } from "../core/model/optional-field.ts";
-import { NO_SUCH_IMAGE, type ResolveImageResponse } from "../core/protocol/image-calls.ts";
+import type { ResolveImageResponse } from "../core/protocol/image-calls.ts";
 import type { Backend } from "./backend.ts";
 
 /**
@@ -130,16 +130,16 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
   const confirmations = await Promise.all(
     [...new Set(doubtful)].map((name) => (name === reference ? answer : askRegistry(backend, askers, name))),
   );
-  const isLocal = confirmations.some((one) => "reason" in one && one.reason.endsWith(NO_SUCH_IMAGE));
+  const isLocal = confirmations.some((one) => "reason" in one && one.isUnknown === true);
   return isLocal ? LOCAL_ONLY_IMAGE_RESULT : await answer;
 }
 
 /** Returns the first digest that a node reports, or else the first node's reason. */
 async function askRegistry(backend: Backend, nodeIds: readonly NodeId[], image: string): Promise<ResolveImageResponse> {
-  const ask = async (id: NodeId): Promise<ResolveImageResponse> => {
-    const result = await backend.resolveImage(id, image);
-    if ("reason" in result) throw new Error(result.reason);
-    return result;
-  };
-  return await Promise.any(nodeIds.map(ask)).catch(({ errors }: AggregateError) => ({ reason: reasonOf(errors[0]) }));
+  const answers = nodeIds.map((id) =>
+    backend.resolveImage(id, image).catch((error: unknown) => ({ reason: reasonOf(error) })),
+  );
+  const digestOf = async (answer: Promise<ResolveImageResponse>): Promise<ResolveImageResponse> =>
+    "digest" in (await answer) ? answer : Promise.reject(new Error("no digest"));
+  return await Promise.any(answers.map(digestOf)).catch(() => answers[0] ?? { reason: "no node has answered" });
 }

@@ -104,6 +104,10 @@ export type ErrorKind =
   | "foreign_layout"
   /** Replaced data must first move to its volume's node, or other volumes would go back to old copies. */
   | "move_needed"
+  /** A standby is being added or removed. */
+  | "standby_busy"
+  /** The files of a function cannot be collected. */
+  | "files_not_sent"
   /** The coordinator that got the request is not the primary, and cannot reach a primary. Nothing was done. */
   | "no_primary";
 

@@ -12,8 +12,9 @@ import {
   utils,
 } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { ConnectError } from "./connect-error.ts";
 import { fingerprint } from "./host-keys.ts";
-import { type Credentials, formatTarget, type SshTarget } from "./target.ts";
+import { type Credentials, type SshTarget } from "./target.ts";
 
 /** A key to offer: either a private key, or a public key with the ssh-agent that signs for it. */
 export type KeyOffer = { readonly label: string; readonly key: ParsedKey; readonly agent?: BaseAgent };
@@ -150,18 +151,18 @@ function loginError(
 ): DavitError {
   const offeredKeys = offers.map((offer) => offer.label).join(", ");
   if (/too many authentication failures/i.test(reason)) {
-    return new DavitError(
-      "ssh_failed",
-      `cannot connect to ${formatTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${offeredKeys}`,
+    return new ConnectError(
+      target,
+      `the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${offeredKeys}`,
       {
         hint: "set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config, or name the right key with --identity FILE if the command has that flag",
       },
     );
   }
   const agentNote = credentials.agentSocket === undefined ? "without an ssh-agent" : "with the keys of the ssh-agent";
-  return new DavitError(
-    "ssh_failed",
-    `cannot connect to ${formatTarget(target)}: the server accepted none of the ${offers.length} keys: ${offeredKeys} (${agentNote})`,
+  return new ConnectError(
+    target,
+    `the server accepted none of the ${offers.length} keys: ${offeredKeys} (${agentNote})`,
     {
       kind: "ssh_keys_refused",
       hint: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key: with IdentityFile in ~/.ssh/config, or --identity FILE if the command has that flag`,
@@ -174,7 +175,7 @@ function noKeysError(target: SshTarget, credentials: Credentials, problem: strin
     credentials.identitiesOnly === true ? "; IdentitiesOnly excludes other keys of the ssh-agent" : "";
   const reason =
     problem === "" ? `there is no key to offer${identitiesOnlyNote}` : `there is no key to offer, ${problem}`;
-  return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${reason}`, {
+  return new ConnectError(target, reason, {
     kind: "no_ssh_key",
     hint: "load a key into ssh-agent (ssh-add), or name one: with IdentityFile in ~/.ssh/config, or --identity FILE if the command has that flag",
   });

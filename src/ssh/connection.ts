@@ -8,9 +8,10 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 // oxlint-disable-next-line no-restricted-imports -- a plain function that the agent needs too, and no adapter
 import { hasRouteTo } from "../system/has-route.ts";
 import { prepareAuthentication } from "./authentication.ts";
+import { ConnectError } from "./connect-error.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
-import { type Credentials, type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
+import { type Credentials, type HostKeyRule, type SshTarget } from "./target.ts";
 import type { SshAddress } from "../core/model/records.ts";
 
 /** A jump host or the final host. */
@@ -62,16 +63,6 @@ export type Connection = {
   readonly closed: Promise<string>;
   close(): void;
 };
-
-/** Thrown if a host cannot be reached, or its SSH handshake fails. `reason` is the message without the host's name. */
-export class ConnectError extends DavitError {
-  readonly reason: string;
-
-  constructor(target: string, reason: string, options: ConstructorParameters<typeof DavitError>[2]) {
-    super("ssh_failed", `cannot connect to ${target}: ${reason}`, options);
-    this.reason = reason;
-  }
-}
 
 /** Connects to the last hop, through the hops before it. Rejects with a DavitError `ssh_failed`. */
 export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOptions): Promise<Connection> {
@@ -136,7 +127,7 @@ async function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket>
   } catch (cause) {
     const version = isIP(target.host);
     if (version === 0 || (await hasRouteTo(target.host))) throw cause;
-    throw new ConnectError(formatTarget(target), `this machine has no IPv${version} route to that address`, {
+    throw new ConnectError(target, `this machine has no IPv${version} route to that address`, {
       hint: `give this machine IPv${version}, or use another address of the host`,
       cause,
     });
@@ -146,11 +137,11 @@ async function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket>
 function connectSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connectTcp({ host: target.host, port: target.port, noDelay: true });
-    const timer = setTimeout(() => fail(new Error("timed out")), timeoutMs);
+    const timer = setTimeout(() => fail(new Error(`no answer within ${timeoutMs / 1000} s`)), timeoutMs);
     function fail(error: Error): void {
       clearTimeout(timer);
       socket.destroy();
-      reject(unreachableError(target, error, timeoutMs));
+      reject(unreachableError(target, error));
     }
     socket.once("error", fail);
     socket.once("connect", () => {
@@ -193,14 +184,11 @@ export async function forward(from: Connection, target: SshTarget, timeoutMs: nu
   try {
     return await withTimeout(pendingStream, timeoutMs, (lateStream) => lateStream.destroy());
   } catch (error) {
-    throw new ConnectError(
-      `${formatTarget(target)} through ${formatTarget(from.target)}`,
-      describeSshError(reasonOf(error)),
-      {
-        hint: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that the sshd there allows forwarding (AllowTcpForwarding)`,
-        cause: error,
-      },
-    );
+    throw new ConnectError(target, describeSshError(reasonOf(error)), {
+      through: from.target,
+      hint: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that the sshd there allows forwarding (AllowTcpForwarding)`,
+      cause: error,
+    });
   }
 }
 
@@ -295,23 +283,21 @@ function describeSshError(message: string): string {
   return message.replace("(SSH) Channel open failure: ", "");
 }
 
-function unreachableError(target: SshTarget, error: Error, timeoutMs: number): DavitError {
+function unreachableError(target: SshTarget, error: Error): DavitError {
   const code = (error as NodeJS.ErrnoException).code ?? "";
-  const name = formatTarget(target);
   if (code === "ECONNREFUSED") {
-    return new ConnectError(name, `connection refused: no SSH server answers on port ${target.port}`, {
+    return new ConnectError(target, `connection refused: no SSH server answers on port ${target.port}`, {
       hint: "check the address, start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
       cause: error,
     });
   }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
-    return new ConnectError(name, `the name ${target.host} cannot be resolved`, {
+    return new ConnectError(target, `the name ${target.host} cannot be resolved`, {
       hint: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
       cause: error,
     });
   }
-  const reason = error.message === "timed out" ? `no answer within ${timeoutMs / 1000} s` : error.message;
-  return new ConnectError(name, `the host cannot be reached: ${reason}`, {
+  return new ConnectError(target, `the host cannot be reached: ${error.message}`, {
     hint: "check that the host is running, that the address is right, and that no firewall blocks SSH",
     cause: error,
   });
@@ -338,23 +324,19 @@ function isReadyTimeout(error: unknown): boolean {
 
 function handshakeError(target: SshTarget, error: Error, { handshakeTimeoutMs }: ConnectOptions): DavitError {
   if (isReadyTimeout(error)) {
-    return new ConnectError(
-      formatTarget(target),
-      `the SSH login did not finish within ${handshakeTimeoutMs / 1000} s`,
-      {
-        hint: "check whether the host is overloaded, and see the log of its SSH server (journalctl -u ssh)",
-        cause: error,
-      },
-    );
+    return new ConnectError(target, `the SSH login did not finish within ${handshakeTimeoutMs / 1000} s`, {
+      hint: "check whether the host is overloaded, and see the log of its SSH server (journalctl -u ssh)",
+      cause: error,
+    });
   }
   if (/no matching host key/i.test(error.message)) {
-    return new ConnectError(formatTarget(target), "the host no longer has a host key of the known type", {
+    return new ConnectError(target, "the host no longer has a host key of the known type", {
       kind: "host_key_changed",
       hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
       cause: error,
     });
   }
-  return new ConnectError(formatTarget(target), describeSshError(error.message), {
+  return new ConnectError(target, describeSshError(error.message), {
     hint: "see the log of the SSH server on the host (journalctl -u ssh). If it limits parallel logins (MaxStartups), try again",
     cause: error,
   });

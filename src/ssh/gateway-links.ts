@@ -4,15 +4,8 @@
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
-import {
-  connect,
-  ConnectError,
-  type Connection,
-  forward,
-  type Hop,
-  isForwardingProhibited,
-  type KeepAlive,
-} from "./connection.ts";
+import { ConnectError } from "./connect-error.ts";
+import { connect, type Connection, forward, type Hop, isForwardingProhibited, type KeepAlive } from "./connection.ts";
 import { HandshakeLimits } from "./handshake-limits.ts";
 import { wrapChannel } from "./wrap-channel.ts";
 

@@ -1,7 +1,7 @@
 // Decides whether to accept the key that a host presents, and builds the error if it is rejected. Has no side effects.
 
 import { createHash } from "node:crypto";
-import { DavitError } from "../core/model/errors.ts";
+import type { DavitError } from "../core/model/errors.ts";
 import { assertNever } from "../core/model/invariant.ts";
 import {
   verifyHostKey,
@@ -10,7 +10,8 @@ import {
   parseKnownHosts,
   removeKeyCommand,
 } from "./config/known-hosts.ts";
-import { type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
+import { ConnectError } from "./connect-error.ts";
+import { type HostKeyRule, type SshTarget } from "./target.ts";
 
 /** Returns the "SHA256:…" fingerprint of a key blob, as `ssh-keygen -l` prints it. */
 export function fingerprint(blob: Uint8Array): string {
@@ -61,13 +62,9 @@ export function hostKeyError(rule: HostKeyRule, target: SshTarget, blob: Uint8Ar
     case "known":
       return undefined;
     case "revoked":
-      return new DavitError(
-        "ssh_failed",
-        `cannot connect to ${formatTarget(target)}: its host key ${fingerprint(blob)} is marked @revoked in known_hosts`,
-        {
-          hint: "do not use this host until its owner has given it a new host key",
-        },
-      );
+      return new ConnectError(target, `its host key ${fingerprint(blob)} is marked @revoked in known_hosts`, {
+        hint: "do not use this host until its owner has given it a new host key",
+      });
     case "changed":
       return changedKeyError(
         target,
@@ -82,31 +79,19 @@ export function hostKeyError(rule: HostKeyRule, target: SshTarget, blob: Uint8Ar
 }
 
 function changedKeyError(target: SshTarget, expected: readonly string[], presented: string): DavitError {
-  return new DavitError(
-    "ssh_failed",
-    `cannot connect to ${formatTarget(target)}: the host key changed: expected ${expected.join(" or ")}, got ${presented}`,
-    {
-      kind: "host_key_changed",
-      hint: `the host was installed again, or another host answers at this address. If you know why, remove the old key from your known_hosts (${removeKeyCommand(target)}), then run the command again`,
-    },
-  );
-}
-
-/** Returns the fingerprint that the host presented, from the error for a changed host key. */
-export function presentedFingerprint({ message }: DavitError): string | undefined {
-  return /, got (SHA256:\S+)$/.exec(message)?.[1];
+  return new ConnectError(target, `the host key changed: expected ${expected.join(" or ")}, got ${presented}`, {
+    kind: "host_key_changed",
+    fingerprint: presented,
+    hint: `the host was installed again, or another host answers at this address. If you know why, remove the old key from your known_hosts (${removeKeyCommand(target)}), then run the command again`,
+  });
 }
 
 function unknownKeyError(target: SshTarget, blob: Uint8Array): DavitError {
   const hostKey = hostKeyLine(blob);
   const type = hostKey.split(" ")[0] ?? "";
-  return new DavitError(
-    "ssh_failed",
-    `cannot connect to ${formatTarget(target)}: its host key is not known: ${type} ${fingerprint(blob)}`,
-    {
-      kind: "host_key_unknown",
-      hint: "compare the key with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, then accept it with --accept-host-key",
-      details: [{ where: "known_hosts", message: formatKnownHostsLine(target, hostKey) }],
-    },
-  );
+  return new ConnectError(target, `its host key is not known: ${type} ${fingerprint(blob)}`, {
+    kind: "host_key_unknown",
+    hint: "compare the key with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, then accept it with --accept-host-key",
+    details: [{ where: "known_hosts", message: formatKnownHostsLine(target, hostKey) }],
+  });
 }

@@ -8,6 +8,7 @@ import { DavitError, NodeConnectionError, reasonOf } from "../core/model/errors.
 import type { Node } from "../core/model/records.ts";
 import type { ExecResult, HostShell } from "../ports/host-shell.ts";
 import type { AgentDialer, ControlStream } from "../ports/node-session.ts";
+import { ConnectError } from "./connect-error.ts";
 import {
   TRANSFER_KEEP_ALIVE,
   connect,
@@ -27,7 +28,6 @@ import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
-import { presentedFingerprint } from "./host-keys.ts";
 import { formatTarget, type SshTarget } from "./target.ts";
 
 /** The fields of a Node that are needed to connect. */
@@ -287,7 +287,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     try {
       return await this.#gateways.connect({ node, hop, route, purpose });
     } catch (error) {
-      throw withPresentedKey(error);
+      throw withFailure(error, []);
     }
   }
 
@@ -318,7 +318,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       });
     } catch (error) {
       if (isHandshakeTimeout(error)) this.#slowNodeIds.add(target.id);
-      throw withPresentedKey(withJumpHostNamed(error, jump));
+      throw withFailure(error, jump);
     }
   }
 
@@ -370,22 +370,15 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 }
 
 /**
- * Adds the words "the jump host" to the error message if the connection to a jump host failed. Otherwise users would
- * mistake the address in the message for the node's address.
+ * Adds the failure by which `davit status` chooses its remedy. The message says if the host is a jump host. Otherwise
+ * users would mistake its address for the node's.
  */
-function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown {
-  if (!(error instanceof DavitError)) return error;
-  const { hint, message } = error;
-  if (!jump.some((hop) => message.startsWith(`cannot connect to ${formatTarget(hop)}: `))) return error;
-  const text = message.replace("cannot connect to ", "cannot connect to the jump host ");
-  return new NodeConnectionError(text, { kind: "jump_host_unreachable" }, error, hint);
-}
-
-/** Adds the presented key to the error for a changed host key, so that `davit status` can name the remedy. */
-function withPresentedKey(error: unknown): unknown {
-  if (!(error instanceof DavitError) || error.kind !== "host_key_changed") return error;
-  const isJumpHost = error instanceof NodeConnectionError && error.failure.kind === "jump_host_unreachable";
-  const fingerprint = presentedFingerprint(error) ?? "FINGERPRINT";
-  const failure = { kind: error.kind, fingerprint, ...(isJumpHost && { isJumpHost }) };
-  return new NodeConnectionError(error.message, failure, error);
+function withFailure(error: unknown, jump: readonly SshTarget[]): unknown {
+  if (!(error instanceof ConnectError)) return error;
+  const { kind, target, reason, hint, fingerprint = "FINGERPRINT" } = error;
+  const isJumpHost = jump.some((hop) => formatTarget(hop) === target);
+  const message = isJumpHost ? `cannot connect to the jump host ${target}: ${reason}` : error.message;
+  if (kind === "host_key_changed")
+    return new NodeConnectionError(message, { kind, fingerprint, ...(isJumpHost && { isJumpHost }) }, error);
+  return isJumpHost ? new NodeConnectionError(message, { kind: "jump_host_unreachable" }, error, hint) : error;
 }

@@ -37,6 +37,7 @@ test("a node gets a registry token with the stored login, and reads an image's d
   expect(await resolveDigest(`${repository}:1`, login, SETTINGS)).toEqual({ digest: DIGEST });
   expect(await resolveDigest(`${repository}:2`, login, SETTINGS)).toEqual({
     reason: expect.stringContaining("no such image"),
+    isUnknown: true,
   });
   expect(await resolveDigest(`${repository}:1`, undefined, SETTINGS)).toEqual({
     reason: expect.stringContaining("davit registry login"),

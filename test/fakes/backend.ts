@@ -286,7 +286,7 @@ class FakeCluster {
           if (this.registry === undefined) return { reason: "connection refused" };
           const digest = image.split("@")[1] ?? this.registry.get(image);
           return digest === undefined || this.missingDigests.has(digest)
-            ? { reason: "it has no such image" }
+            ? { reason: "it has no such image", isUnknown: true }
             : { digest };
         },
         logs: async (_node, taskId, query, onLine) => {

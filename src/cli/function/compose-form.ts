@@ -5,7 +5,6 @@ import type { DavitClient } from "../../client/types.ts";
 import type { LoadResult } from "../../compose/load.ts";
 import { FILE_VARIABLES } from "../../core/model/function-files.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";
-import { FILES_PROBLEM } from "./files-rules.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */
 export type DeployedForms = ReadonlyMap<string, "bundle" | "folder">;
@@ -30,9 +29,9 @@ export async function loadInDeployedForms(
   // A new folder that cannot be sent whole may still fit into a bundle. Without a coordinator, any may be a bundle.
   const needsBundle = (key: string): boolean =>
     first.problems.some(
-      ({ path, message }) =>
+      ({ path, kind }) =>
         path === `services.${key}.x-davit.function` &&
-        (forms === undefined || (!forms.has(key) && message.startsWith(FILES_PROBLEM))),
+        (forms === undefined || (!forms.has(key) && kind === "files_not_sent")),
     );
   return wholeKeys.some(needsBundle) ? await load(wholeKeys.filter((key) => !needsBundle(key))) : first;
 }

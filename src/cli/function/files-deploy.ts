@@ -6,7 +6,6 @@ import { functionStackName } from "../../core/model/function.ts";
 import type { ContainerSpec, StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import type { BundleResult } from "./bundle.ts";
-import { FILES_PROBLEM } from "./files-rules.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 import { isFolder } from "./project.ts";
 
@@ -38,8 +37,7 @@ async function loadFolder(context: CliContext, source: FunctionSource): ReturnTy
 }
 
 function returnFilesProblem(error: unknown): DavitError {
-  if (error instanceof DavitError && error.details.some(({ message }) => message.startsWith(FILES_PROBLEM)))
-    return error;
+  if (error instanceof DavitError && error.kind === "files_not_sent") return error;
   throw error;
 }
 

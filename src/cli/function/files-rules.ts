@@ -4,9 +4,6 @@
 import { relative } from "node:path";
 import { BUNDLE_FOLDER, BUNDLE_MAIN } from "../../core/model/function.ts";
 
-/** The start of each message about files that cannot be collected. */
-export const FILES_PROBLEM = "cannot send its files";
-
 /** Hidden files, packages, and files that describe a deployment and may contain its passwords. */
 const PRIVATE_NAME =
   /^\.(?!well-known$)|^node_modules$|\.env$|^(docker-)?compose(\..+)?\.ya?ml$|^wrangler\.(toml|jsonc?)$/i;

@@ -15,7 +15,7 @@ import {
   MAX_STORED_FOLDER_BYTES,
   MAX_STORED_FOLDER_ENTRIES,
 } from "../../core/model/stored-folder.ts";
-import { FILES_PROBLEM, findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
+import { findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
 import { findServerCode } from "./server-code.ts";
@@ -70,7 +70,7 @@ export function collectFiles(project: Project, request: FileRequest, limits = BU
     const result = collector.result(assets);
     return { ...result, warnings: [...result.warnings, ...unbundled.warnings], packages: { architectures } };
   } catch (error) {
-    return { entries: [], names: [], warnings: [], problems: [`${FILES_PROBLEM}: ${reasonOf(error)}`] };
+    return { entries: [], names: [], warnings: [], problems: [reasonOf(error)] };
   }
 }
 

@@ -53,6 +53,7 @@ export async function loadFunction(
     "invalid_input",
     `cannot use ${relative(context.cwd, path) || "."}: ${formatProblemCount(problems)}`,
     {
+      kind: problems.find(({ kind }) => kind !== undefined)?.kind,
       details: problems.map(toErrorDetail),
     },
   );

@@ -2,9 +2,9 @@
 // The coordinator may still be working for an interrupted run, so the steps wait for that.
 
 import type { PeerCheckView } from "../../contract/nodes.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { legacyErrorKind } from "../../core/facts/legacy-texts.ts";
+import { DavitError, kindOf, reasonOf } from "../../core/model/errors.ts";
 import { invariant } from "../../core/model/invariant.ts";
-import { STANDBY_BUSY_MESSAGE } from "../../core/pair/set-up.ts";
 import { ensureBinary } from "../../ssh/bootstrap/agent.ts";
 import { type Architecture, architectureOfHost } from "../../ssh/bootstrap/architecture.ts";
 import { compressBinary, type CompressibleBinary, hashOfFile } from "../../ssh/bootstrap/binary.ts";
@@ -151,7 +151,7 @@ export async function protect(context: CliContext, { newStandby, cluster }: Plan
   };
   const error = await poll(context, {
     read: () => attempt().catch((thrown: unknown) => thrown),
-    isDone: (thrown) => reasonOf(thrown) !== STANDBY_BUSY_MESSAGE,
+    isDone: (thrown) => (kindOf(thrown) ?? legacyErrorKind(reasonOf(thrown))) !== "standby_busy",
     timeoutMs: INSTALL_TIMEOUT_MS,
   });
   if (error === undefined) return;

@@ -2,6 +2,7 @@
 
 import type { DavitClient } from "../../client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "../../contract/nodes.ts";
+import { joinUserOf } from "../../core/facts/legacy-texts.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
 import type { CliContext } from "../context.ts";
@@ -130,7 +131,7 @@ async function readJoinUsers(client: DavitClient): Promise<ReadonlyMap<string, s
     const lastEntry = page.at(-1);
     if (lastEntry === undefined) return users;
     for (const { action, subject, message } of page) {
-      const user = action === "node.add" ? /^joined ([^@\s]+)@/.exec(message)?.[1] : undefined;
+      const user = action === "node.add" ? joinUserOf(message) : undefined;
       if (user !== undefined) users.set(subject, user);
     }
     since = lastEntry.seq;

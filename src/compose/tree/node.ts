@@ -38,6 +38,7 @@ export type ComposeNode = ScalarNode | ListNode | MapNode;
 export type Problem = {
   readonly at: SourceLocation;
   readonly path: string;
+  readonly kind?: "files_not_sent";
   readonly message: string;
 };
 

@@ -114,7 +114,8 @@ export function withFiles(
   for (const text of [...warnings, ...routeWarnings(spec, assets, entries)]) reader.reportWarning(node.at, path, text);
   for (const text of siteWarnings(context.readFile, project.root, assets, entries))
     reader.reportWarning(node.at, path, text);
-  for (const problem of problems) reader.reportProblem(node.at, path, problem);
+  for (const problem of problems)
+    reader.problems.push({ at: node.at, path, kind: "files_not_sent", message: `cannot send its files: ${problem}` });
   if (fallback !== undefined && problems.length === 0) {
     const page = posix.join(assets ?? "", fallback);
     if (

@@ -5,7 +5,7 @@
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { legacyAgentErrorKind } from "../../core/facts/legacy-texts.ts";
+import { legacyErrorKind } from "../../core/facts/legacy-texts.ts";
 import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, type ErrorKind, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -232,7 +232,7 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
     prefix = node.name;
     if (response.statusCode === 409)
       return new DavitError("conflict", `${node.name}: ${message.slice(0, 500)}`, {
-        kind: problem.kind ?? legacyAgentErrorKind(message),
+        kind: problem.kind ?? legacyErrorKind(message),
         hint: problem.hint,
       });
   } catch {

@@ -2,7 +2,7 @@
 // bounded. The agent ends an operation when its connection closes.
 
 import type { Duplex } from "node:stream";
-import { legacyAgentErrorKind } from "../../core/facts/legacy-texts.ts";
+import { legacyErrorKind } from "../../core/facts/legacy-texts.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../core/protocol/exec-frames.ts";
@@ -106,7 +106,7 @@ async function open(
 function resultOf(node: Node, payload: Uint8Array): unknown {
   const outcome = JSON.parse(new TextDecoder().decode(payload)) as VolumeOperationOutcome;
   if (!("error" in outcome)) return outcome.result;
-  const { code, message, kind = legacyAgentErrorKind(message), hint, isPeerConnectionError } = outcome.error;
+  const { code, message, kind = legacyErrorKind(message), hint, isPeerConnectionError } = outcome.error;
   const ErrorClass = isPeerConnectionError ? DirectConnectionError : DavitError;
   throw new ErrorClass(code, `${node.name}: ${message}`, { kind, hint });
 }

@@ -16,6 +16,7 @@ import {
   type NewNode,
 } from "../../core/commands/add-node.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
+import { JOINED } from "../../core/facts/legacy-texts.ts";
 import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "../../core/facts/nodes.ts";
 import { mainSiteNodes } from "../../core/facts/sites.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -372,5 +373,5 @@ function auditEntryOf(
 ): AuditDraft {
   const address = isIP(host) === 0 ? host : `${withBrackets(host)}:${port}`;
   const remark = replaced === undefined ? "" : `, and removed the node ${replaced.name} that it replaces`;
-  return { actor, action: "node.add", subject, outcome: "ok", message: `joined ${user}@${address}${remark}` };
+  return { actor, action: "node.add", subject, outcome: "ok", message: `${JOINED} ${user}@${address}${remark}` };
 }

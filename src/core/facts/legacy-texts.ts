@@ -20,8 +20,9 @@ export function legacyTaskFailureCause(reason: string, isRejected: boolean): Tas
   return cause ?? (isRejected || /^(start|create) container/.test(reason) ? startFailureCause(reason) : "exit");
 }
 
-/** Returns the kind of an agent's error. Agents up to 0.3.0 send these errors without one. */
-export function legacyAgentErrorKind(message: string): ErrorKind | undefined {
+/** Agents and coordinators up to 0.3.0 send these errors without their kind. */
+export function legacyErrorKind(message: string): ErrorKind | undefined {
+  if (message === "a standby is being added or removed") return "standby_busy";
   if (message.includes("the new data is not there any more")) return "staged_data_missing";
   return message.includes("davit did not make backup") ? "foreign_layout" : undefined;
 }
@@ -43,4 +44,23 @@ export function legacyBackupFailureCause(message: string): BackupFailureCause | 
 
 export function isLegacyEarlierBackupsMessage(message: string): boolean {
   return message.startsWith("the volume is new to davit, but ");
+}
+
+// Today's release writes the following words too, because an audit entry and a node's network error have only a text.
+// Other releases read them, so they cannot change either.
+export const JOINED = "joined";
+export const REJECTED_BY_PROXY = "is left out because the proxy rejected";
+export const WAITS_FOR_RELOAD = "changes take effect with the next reload of the ingress, within a minute";
+
+/** Returns the SSH user in the audit entry of a node that was added. */
+export function joinUserOf(message: string): string | undefined {
+  return /^joined ([^@\s]+)@/.exec(message)?.[1];
+}
+
+export function namesRejectionByProxy(nodeMessage: string): boolean {
+  return nodeMessage.includes(REJECTED_BY_PROXY);
+}
+
+export function onlyWaitsForReload(nodeMessage: string): boolean {
+  return nodeMessage.split("; ").every((part) => part.endsWith(WAITS_FOR_RELOAD));
 }

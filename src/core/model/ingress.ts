@@ -84,10 +84,6 @@ export const CRYPT_HASH = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
 const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 // eslint-disable-next-line no-control-regex -- the pattern must match control characters
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
-/** Agents report a route or certificate that HAProxy does not accept with these words. */
-export const REJECTED_BY_PROXY = "is left out because the proxy rejected";
-/** Ends an agent's report of changes that only wait for their turn. */
-export const WAITS_FOR_RELOAD = "changes take effect with the next reload of the ingress, within a minute";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;

@@ -26,6 +26,3 @@ export type StandbyRemoval = { readonly pair: string };
  * standby. The command has then changed nothing.
  */
 export type StandbyRemovalResult = { readonly keptDataDir?: string };
-
-/** The error message while another change of the standby runs. `davit init` waits for its end. */
-export const STANDBY_BUSY_MESSAGE = "a standby is being added or removed";

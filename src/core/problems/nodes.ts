@@ -1,9 +1,9 @@
 // Finds the problems of a node. Pure.
 
-import { REJECTED_BY_PROXY, WAITS_FOR_RELOAD } from "../model/ingress.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
+import { namesRejectionByProxy, onlyWaitsForReload } from "../facts/legacy-texts.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
 import type { ConnectionFailure } from "../model/errors.ts";
 import { conditionTexts, describeCondition } from "../model/node-conditions.ts";
@@ -215,8 +215,7 @@ function messageWithoutConditions({ message, conditions = [] }: NodeView): strin
 function degradedProblem(node: NodeView): ProblemDetails | undefined {
   const { name, presence, fault } = node;
   const message = messageWithoutConditions(node);
-  const onlyWaitsForReload = message.split("; ").every((part) => part.endsWith(WAITS_FOR_RELOAD));
-  if (presence !== "ready" || message === "" || onlyWaitsForReload) return undefined;
+  if (presence !== "ready" || message === "" || onlyWaitsForReload(message)) return undefined;
   return {
     kind: "node_degraded",
     severity: "warning",
@@ -228,7 +227,7 @@ function degradedProblem(node: NodeView): ProblemDetails | undefined {
 }
 
 function degradedRemedy(node: string, message: string): string {
-  return message.includes(REJECTED_BY_PROXY)
+  return namesRejectionByProxy(message)
     ? "Correct that route or certificate. davit ingress ls shows its service."
     : `Remove the cause on the host. davit node check ${node} tests its network.`;
 }

@@ -61,9 +61,8 @@ export type InspectImageResponse = {
 
 /** Asks the node to look up a tag, or to confirm a digest, in the image's registry. */
 export type ResolveImageRequest = { readonly image: string };
-export type ResolveImageResponse = { readonly digest: string } | { readonly reason: string };
-/** The end of the reason if the registry has answered that it lacks the image. */
-export const NO_SUCH_IMAGE = "it has no such image";
+/** `isUnknown` is set if the registry has answered that it lacks the image. */
+export type ResolveImageResponse = { readonly digest: string } | { readonly reason: string; readonly isUnknown?: true };
 
 /** Asks the node to try a login at a registry, as `docker login` does. Agents before protocol 9 answer `not_found`. */
 export type CheckLoginRequest = { readonly host: string; readonly username: string; readonly password: string };

@@ -4,9 +4,9 @@
 
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { reasonOf } from "../../../src/core/model/errors.ts";
+import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { DIGEST_PATTERN } from "../../../src/core/model/image.ts";
-import { type LoginCheck, NO_SUCH_IMAGE, type ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
+import { type LoginCheck, type ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
 import type { RegistryLogin, RegistrySettings } from "../../../src/ports/container-engine.ts";
 import { repositoryPathOf, splitReference } from "../engine/image-reference.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
@@ -30,6 +30,7 @@ const MANIFEST_TYPES = [
 
 /** A registry or mirror to ask. The user's login is never sent to a mirror, because it is meant for Docker Hub. */
 type Endpoint = { readonly url: string; readonly isInsecure: boolean; readonly isMirror: boolean };
+type Failure = Extract<ResolveImageResponse, { readonly reason: string }>;
 type Send = (url: URL, method: "HEAD" | "GET", headers: Record<string, string>) => Promise<Response>;
 
 export async function resolveDigest(
@@ -66,18 +67,19 @@ async function firstAnswer<Answer>(
   registry: string,
   settings: RegistrySettings,
   ask: (send: Send, endpoint: Endpoint) => Promise<Answer>,
-): Promise<Answer | { readonly reason: string }> {
+): Promise<Answer | Failure> {
   const signal = AbortSignal.timeout(LOOKUP_TIMEOUT_MS);
-  let reason = "";
+  let failure: Failure = { reason: "" };
   for (const endpoint of endpointsOf(registry, settings)) {
     try {
       return await ask(await createSender(endpoint, settings, signal), endpoint);
     } catch (error) {
       const cause = signal.aborted ? `no answer within ${LOOKUP_TIMEOUT_MS / 1_000} s` : describeFailure(error);
-      reason = `${new URL(endpoint.url).host}: ${cause}`;
+      const isUnknown = error instanceof DavitError && error.code === "not_found";
+      failure = { reason: `${new URL(endpoint.url).host}: ${cause}`, ...(isUnknown && { isUnknown }) };
     }
   }
-  return { reason };
+  return failure;
 }
 
 /**
@@ -139,7 +141,7 @@ async function requestDigest(
     response = await answerChallenge(send, endpoint, { challenge: response, path, login }, (authorization) =>
       send(url, "HEAD", { accept: MANIFEST_TYPES, authorization }),
     );
-  if (response.status === 404) throw new Error(NO_SUCH_IMAGE);
+  if (response.status === 404) throw new DavitError("not_found", "it has no such image");
   if (response.status === 401 || response.status === 403)
     throw new Error("access is denied; the image does not exist there, or you must log in with davit registry login");
   if (!response.ok) throw new Error(`it answered with status ${response.status}`);

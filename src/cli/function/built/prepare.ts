@@ -17,7 +17,7 @@ import { LOADED_EXPORTS, RUNTIME_VARIABLES } from "../../../core/model/function.
 import { PROJECT_LIMITS } from "../../../core/model/stored-folder.ts";
 import { type BundleResult, readSource } from "../bundle.ts";
 import { bundleOf, bundleWithFiles, functionProject, siteBundle } from "../files-bundle.ts";
-import { FILES_PROBLEM, folderContains } from "../files-rules.ts";
+import { folderContains } from "../files-rules.ts";
 import { collectFiles } from "../files.ts";
 import { withoutCommentLines } from "../packages-rules.ts";
 import { readManifest } from "../packages.ts";
@@ -105,7 +105,7 @@ function prepareSite(root: string, { file, isSinglePage }: Framework): BundleRes
       try {
         return { code: site.files, files: withoutSecrets(files, request) };
       } catch (error) {
-        return { code: site.files, files: { ...files, problems: [`${FILES_PROBLEM}: ${reasonOf(error)}`] } };
+        return { code: site.files, files: { ...files, problems: [reasonOf(error)] } };
       }
     });
   return {
@@ -204,7 +204,7 @@ function collect({ root, server, own, written }: ServerProject, request: FileReq
       throw new Error(`every visitor could read ${exposed.path}. Name another folder with --assets`);
     return files;
   } catch (error) {
-    return { ...named, problems: [`${FILES_PROBLEM}: ${reasonOf(error)}`] };
+    return { ...named, problems: [reasonOf(error)] };
   }
 }
 

@@ -13,7 +13,6 @@ import type { ImageBlob } from "../../../core/model/image.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { World } from "../../../core/model/world.ts";
 import {
-  STANDBY_BUSY_MESSAGE,
   type StandbyRemoval,
   type StandbyRemovalResult,
   type StandbySetup,
@@ -64,7 +63,11 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
   let isBusy = false;
   let installingOn: Node | undefined;
   const checkIdle = (): void => {
-    if (isBusy) throw new DavitError("conflict", STANDBY_BUSY_MESSAGE, { hint: "wait until that has ended" });
+    if (isBusy)
+      throw new DavitError("conflict", "a standby is being added or removed", {
+        kind: "standby_busy",
+        hint: "wait until that has ended",
+      });
   };
   const runExclusively = async (operation: () => Promise<void>): Promise<void> => {
     checkIdle();

@@ -1,7 +1,7 @@
 // Validates the proxy's configuration and tracks the routes and certificates that HAProxy rejects. A rejected item is
 // left out until it changes, so the others keep working.
 
-import { REJECTED_BY_PROXY } from "../../../../src/core/model/ingress.ts";
+import { REJECTED_BY_PROXY } from "../../../../src/core/facts/legacy-texts.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { findConfigErrorSource } from "./config-errors.ts";
