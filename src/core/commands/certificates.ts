@@ -5,7 +5,7 @@ import { type Certificate, listedCertificates } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
 import { certificateName, coversHost, hostNameError } from "../model/ingress.ts";
 import { allRoutes } from "../facts/ingress.ts";
-import { closestMatch } from "../model/closest-match.ts";
+import { closestMatch, didYouMean } from "../model/closest-match.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
@@ -134,8 +134,8 @@ export function validateCertificateReferences(
       const record = state.certificate.get(tls.certificate);
       if (record?.encryptedPem === undefined) {
         const suggestion = closestMatch(tls.certificate, listedCertificates(state.certificate).keys());
-        const hint = suggestion === undefined ? "add it first: davit certificate add" : `did you mean ${suggestion}?`;
-        return [validationError(name, `${where}: there is no certificate '${tls.certificate}'; ${hint}`)];
+        const hint = suggestion === undefined ? "; add it first: davit certificate add" : didYouMean(suggestion);
+        return [validationError(name, `${where}: there is no certificate '${tls.certificate}'${hint}`)];
       }
       return record.hosts.some((pattern) => coversHost(pattern, host))
         ? []

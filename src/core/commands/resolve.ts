@@ -3,7 +3,7 @@
 
 import { taskName } from "../facts/tasks.ts";
 import { DavitError } from "../model/errors.ts";
-import { closestMatch } from "../model/closest-match.ts";
+import { closestMatch, didYouMean } from "../model/closest-match.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
@@ -36,9 +36,7 @@ export function findByNameOrId<Found extends Named>(noun: string, records: Itera
   const candidates = byName.length > 0 ? byName : byPrefix;
   const [first] = candidates;
   if (first === undefined) {
-    const suggestions = suggestNames(ref, names);
-    const question = suggestions.length === 0 ? "" : `; did you mean ${suggestions.join(" or ")}?`;
-    throw new DavitError("not_found", `there is no ${noun} '${ref}'${question}`, {
+    throw new DavitError("not_found", `there is no ${noun} '${ref}'${didYouMean(...suggestNames(ref, names))}`, {
       hint: `list the ${noun}s: ${listCommandFor(noun)}`,
     });
   }

@@ -340,9 +340,7 @@ function refusalHint(state: State, scope: StackScope, violations: readonly Viola
     : "remove the service with davit service rm, wait until its tasks have stopped, and deploy without this";
   const own = [...new Set(violations.map((one) => (needsRemoval(one) ? undefined : one.remedy)))];
   // Advice with an exception adds nothing to the same advice without one.
-  const specific = own.filter(
-    (text) => text !== undefined && !own.some((other) => text.startsWith(`${other}, unless`)),
-  );
+  const specific = own.filter((text) => text !== undefined && !own.some((other) => text.startsWith(`${other}, `)));
   const omission = specific.length === 0 ? "deploy without this" : "deploy without the other settings";
   const general = violations.some(needsRemoval) ? removal : omission;
   const remedies = [...specific, ...(own.includes(undefined) ? [general] : [])].join(", and ");

@@ -1,8 +1,9 @@
-// Filters errors, warnings, events and similar texts for a confined token, which is an API token restricted to certain
-// stacks. Such texts can mention anything in the cluster. The filter hides the names of other stacks, the names of
-// their objects, and the addresses of nodes. Names that an admin has granted to the token's stacks stay visible. Pure.
+// Hides the names of other stacks' objects and the addresses of nodes in the texts that a confined token reads. Granted
+// names stay visible. Code that says more about a foreign object than its name asks `isHiddenFrom` first. Pure.
 
+import { hideInLegacyPhrases, legacyNameLists, type PhraseReader } from "../facts/legacy-texts.ts";
 import { deepEqual } from "../model/canonical.ts";
+import { withoutSuggestions } from "../model/closest-match.ts";
 import { DavitError } from "../model/errors.ts";
 import { isGranted } from "../model/grants.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -16,41 +17,18 @@ const USED_BY_OTHERS_HINT = "another stack uses it, so leave it as it is, or ask
 const HIDDEN = "(hidden)";
 /** A name, without the suffix of a task or a replica's volume. */
 const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
-const SUGGESTION = /; did you mean (\S+(?: or \S+)*)\?/g;
-const LIST_OF_USERS = /(?<=because it is used by ).*/;
-/**
- * Match the places where a text lists services, tasks or volumes. A name without a stack's prefix may be an ordinary word,
- * so it is recognised only there.
- */
-const NAMES_AFTER_VERB =
-  /(?<=(?:used|taken|preempted|published|served) by |\bservice (?:explain |scale |rm |ps )?|task of |also (?:needs?|mounts?) |together with |the data of |the backups of )[\w.-]+(?:, [\w.-]+)*/g;
-const NAMES_BEFORE_VERB =
-  /(?<![\w.-]|, )[\w.-]+(?:, [\w.-]+)*(?= (?:also )?(?:uses?|mounts?|cannot run|depends on|must move|goes back|is gone|has separate) |, which anti-affinity)/g;
-/** Matches where a stored text names another service or volume. The text can outlive that service or volume. */
-const OTHER_OBJECT =
-  /(?<=(?:preempted|taken) by |no longer has the backups of )[\w-]+_[\w-]+|[\w-]+_[\w-]+(?=, which anti-affinity)/g;
-/**
- * Matches `--from` in the error of a refused backup, which advises a restore from the volume's own repository.
- * A confined token may not use `--from`, and that restore also works without the flag.
- */
-const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/;
-/** Matches the advice in that error, and captures the volume's name. */
-const EARLIER_BACKUPS_ADVICE = /If the volume lacks that data: davit volume restore (\S+)\. .*? --force/;
-/** Matches why a hidden service cannot follow its volume to a node. The reason quotes that service's constraints. */
-const REASON_OF_HIDDEN_SERVICE = /\(hidden\) cannot run there:.*/s;
-const DETAILS_OF_HIDDEN_TASK = /(?<=preempted by \(hidden\))\S* of priority -?\d+/g;
 /** Matches a recommended command that has a hidden name among its arguments, so that nobody could run it. */
 const COMMAND_WITH_HIDDEN_NAME =
   /davit (?:service|volume|stack|secret|network|job|rollout|node|grant|image|logs|ps)(?: (?!or |and )[\w=/-]+){0,5}[ =]\(hidden\)(?:(?! or | and |[.,;:)](?: |$)).)*/g;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
+/** The names of commands and flags stay as they were released, however the advice around them is worded. */
 const ADMIN_COMMAND =
   /davit (standby add|node (add|update|label|activate|drain|confirm-dead)|secret create(?! --stack)|certificate (add|renew)|upgrade|restore --dismiss)|--from PLACE/;
 
 /** Returns the words of a text that the filter hides if they are names of other stacks' objects. */
 export function namesIn(text: string): readonly string[] {
   const wordsOf = (part: string): readonly string[] => [...part.matchAll(NAME)].flatMap(([, , name]) => name ?? []);
-  const lists = [NAMES_BEFORE_VERB, NAMES_AFTER_VERB].flatMap((pattern) => text.match(pattern) ?? []);
-  return [...wordsOf(text).filter((name) => name.includes("_")), ...lists.flatMap(wordsOf)];
+  return [...wordsOf(text).filter((name) => name.includes("_")), ...legacyNameLists(text).flatMap(wordsOf)];
 }
 
 /** Returns the filter that hides what the token must not see. `formerNames` are of other stacks' objects that may be gone. */
@@ -72,32 +50,23 @@ export function textFilter(state: State, pattern: string, formerNames: readonly 
     otherNames.has(name) ||
     addresses.has(name) ||
     (state.certificate.has(name) && !isGranted(grants, `certificate=${name}`));
-  const hideUser = (name: string): string => (matchesStack(pattern, name) || visibleNames.has(name) ? name : HIDDEN);
   // A name without an underscore may be an ordinary word of the sentence.
   const isHiddenName = (name: string, prefix: string | undefined): boolean =>
     (name.includes("_") && otherNames.has(name)) || (prefix !== undefined && otherStacks.has(name));
-  const hideListed = (list: string): string => list.replaceAll(NAME, (name) => (otherNames.has(name) ? HIDDEN : name));
+  const reader: PhraseReader = {
+    hideOthers: (list) => list.replaceAll(NAME, (name) => (otherNames.has(name) ? HIDDEN : name)),
+    hideUnknown: (name) => (visibleNames.has(name) ? name : HIDDEN),
+    isOwnStack: (name) => matchesStack(pattern, name),
+    mayHaveBackupsOf: (volume) => fitsOneStack(volume) || isGranted(grants, `volume=${volume}`),
+  };
   const hideAddresses = addressHider(state, grants);
   return filterOf((text) =>
     hideAddresses(
-      text
-        .replaceAll(SUGGESTION, (match, names: string) => (names.split(" or ").some(isHiddenSuggestion) ? "" : match))
-        .replace(LIST_OF_USERS, (list) => list.split(", ").map(hideUser).join(", "))
-        .replaceAll(NAMES_BEFORE_VERB, hideListed)
-        .replaceAll(NAMES_AFTER_VERB, hideListed)
-        .replace(FROM_OWN_REPOSITORY, "")
-        .replace(EARLIER_BACKUPS_ADVICE, (advice, volume: string) =>
-          fitsOneStack(volume) || isGranted(grants, `volume=${volume}`)
-            ? advice
-            : `They may be another stack's. Give the volume another name, or ask an admin for the grant volume=${volume}`,
-        )
-        .replaceAll(OTHER_OBJECT, (name) => (visibleNames.has(name) ? name : HIDDEN))
+      hideInLegacyPhrases(withoutSuggestions(text, isHiddenSuggestion), reader)
         .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
           isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
         )
-        .replaceAll(DETAILS_OF_HIDDEN_TASK, "")
-        .replaceAll(COMMAND_WITH_HIDDEN_NAME, "(a command for another stack: ask an admin)")
-        .replace(REASON_OF_HIDDEN_SERVICE, "a service of another stack needs the volume, and cannot run there"),
+        .replaceAll(COMMAND_WITH_HIDDEN_NAME, "(a command for another stack: ask an admin)"),
     ),
   );
 }

@@ -14,6 +14,11 @@ export function confinedPatternsOf(
   return [...new Set(patterns)].filter((pattern) => matchesStack(pattern, stack));
 }
 
+/** Whether a confined token reads the texts about `stack`, but may not see the stack `other`. */
+export function isHiddenFrom(state: State, stack: string | undefined, other: string | undefined): boolean {
+  return confinedPatternsOf(state, stack).some((pattern) => !matchesStack(pattern, other));
+}
+
 /** Whether one of the tokens that cover the stack is more than a viewer. */
 export function hasConfinedWriter({ userToken }: Pick<State, "userToken">, stack: string | undefined): boolean {
   return userToken

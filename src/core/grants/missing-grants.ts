@@ -104,14 +104,17 @@ export function requestViolations(
   secrets: readonly SecretSettings[],
 ): readonly Violation[] {
   const declared = [
-    ...volumes.flatMap((volume) => requestedVolumeViolations(scope, volume)),
-    ...networks.flatMap((network) => networkViolations(scope, network)),
-    ...secrets.flatMap((secret) => secretViolations(scope, secret)),
+    ...volumes.map((one) => [grantOf("volume", one.name), requestedVolumeViolations(scope, one)] as const),
+    ...networks.map((one) => [grantOf("network", one.name), networkViolations(scope, one)] as const),
+    ...secrets.map((one) => [grantOf("secret", one.name), secretViolations(scope, one)] as const),
   ];
   // A name that is refused where the file declares it is not listed again for each service that uses it.
-  const refusedNames = new Set(declared.map(({ where }) => where.replace(" ", "=")));
+  const refusedNames = new Set(declared.flatMap(([name, violations]) => (violations.length > 0 ? name : [])));
   const ofServices = services.flatMap((spec) => findMissingGrants(scope, spec.name, serviceRule(spec, scope)));
-  return [...ofServices.filter(({ grant = "" }) => !refusedNames.has(grant)), ...declared];
+  return [
+    ...ofServices.filter(({ grant = "" }) => !refusedNames.has(grant)),
+    ...declared.flatMap(([, violations]) => violations),
+  ];
 }
 
 /** A file can declare an existing volume as external. A deployment then leaves most of its settings as they are. */

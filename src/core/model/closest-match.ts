@@ -1,5 +1,20 @@
 // Suggests the intended name for a mistyped one. Pure.
 
+/** Returns the end of a message that suggests these names, or "" without any. */
+export function didYouMean(...names: readonly (string | undefined)[]): string {
+  return names[0] === undefined ? "" : `; did you mean ${names.join(" or ")}?`;
+}
+
+/** Removes the suggestions that have an unwanted name. The pattern is made by `didYouMean`, so it fits any wording. */
+export function withoutSuggestions(text: string, isUnwanted: (name: string) => boolean): string {
+  return text.replaceAll(SUGGESTION, (match, names: string) => (names.split(" ").some(isUnwanted) ? "" : match));
+}
+
+const SUGGESTION = new RegExp(
+  RegExp.escape(didYouMean("NAMES")).replace("NAMES", String.raw`(\S+(?: \w+ \S+)*?)`),
+  "g",
+);
+
 /**
  * Returns the candidate with the smallest edit distance to `name`. The distance may be at most `maxDistance`, and at
  * most half of the candidate's length. Returns undefined if no candidate is close enough.

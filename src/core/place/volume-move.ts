@@ -1,6 +1,7 @@
 // Checks a target node before volumes are moved to it: every service that mounts the volumes must be able to run there.
 // This avoids stopping a service for a move to a node that cannot run it. Pure.
 
+import { isHiddenFrom } from "../facts/confined-stacks.ts";
 import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volume-replicas.ts";
@@ -67,13 +68,15 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
 
 /**
  * Returns the reason why a service that mounts the volumes cannot run on the target node, such as "shop_db cannot run
- * there: n2 is draining". Returns undefined if all of them can.
+ * there: n2 is draining". Returns undefined if all of them can. Only a reason that `isForAdmin` describes a service
+ * that is hidden from the volumes' confined tokens.
  */
 export function targetNodeProblem(
   world: World,
   nowMs: number,
   volumeIds: readonly VolumeId[],
   to: NodeId,
+  isForAdmin = false,
 ): string | undefined {
   const state = copyState(world.state);
   for (const id of volumeIds)
@@ -96,6 +99,8 @@ export function targetNodeProblem(
       );
       const placement = place({ ...world, state }, cluster, nowMs, request);
       if ("placed" in placement) continue;
+      if (!isForAdmin && movingVolumes.some(({ stack }) => isHiddenFrom(state, stack, service.stack)))
+        return "a service of another stack needs the volume, and cannot run there";
       // If the node is unavailable, `placement.reason` says that the data is on that node. That would mislead the user,
       // because this check only simulates the move.
       const node = state.node.get(to);

@@ -2,6 +2,7 @@
 // resources. The view records which inputs were read, so that the planner can skip an up-to-date service until one of
 // those inputs may have changed. Each plan has its own view.
 
+import { isHiddenFrom } from "../facts/confined-stacks.ts";
 import { folderPinsOf } from "../facts/host-folders.ts";
 import { grantsToReturnTo } from "../grants/missing-grants.ts";
 import { servicesAwaiting } from "../facts/completion.ts";
@@ -356,6 +357,12 @@ export class ClusterView {
 
   taskName(task: Task): string {
     return taskName(task, this.#world.state);
+  }
+
+  /** Whether a confined token reads the task's reasons, but may not see the service. */
+  isHiddenFrom(task: Task, { stack }: Service): boolean {
+    const { state } = this.#world;
+    return isHiddenFrom(state, state.service.get(task.serviceId)?.stack, stack);
   }
 
   /**

@@ -279,7 +279,10 @@ export class PlanBuilder {
     if (preemption === undefined) return placement;
     const { priority } = version.spec.template.placement;
     for (const victim of this.view.evaluate(preemption.victims))
-      this.stopGracefully(victim, `preempted by ${this.view.taskName(task)} of priority ${priority}`);
+      this.stopGracefully(
+        victim,
+        `preempted by ${this.view.isHiddenFrom(victim.record, service) ? service.name : `${this.view.taskName(task)} of priority ${priority}`}`,
+      );
     return { reason: `waits for preempted tasks on ${this.view.nodeName(preemption.nodeId)} to stop` };
   }
 

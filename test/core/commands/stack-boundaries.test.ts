@@ -223,7 +223,7 @@ describe("network shared by two stacks", () => {
   test("a shared network stays internal when its owning stack is removed, and is removed with the last stack that uses it", () => {
     const cluster = shared();
     expect(stepDescriptions(cluster.remove("shop"), "network")).toEqual([
-      "update it is kept, because it is used by ci",
+      "update it is kept, because it is used by ci_app",
     ]);
     cluster.deploy("ci", on(EXTERNAL));
     expect(cluster.named("network", "back")).toMatchObject({ internal: true });

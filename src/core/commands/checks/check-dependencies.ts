@@ -2,7 +2,7 @@
 // dependency. Pure.
 
 import type { Dependency, ServiceSpec } from "../../model/service-spec.ts";
-import { closestMatch } from "../../model/closest-match.ts";
+import { closestMatch, didYouMean } from "../../model/closest-match.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns all errors in the dependencies between the services of a stack. */
@@ -29,7 +29,7 @@ function dependencyProblem(
   if (target === undefined) {
     if (!required) return undefined;
     const suggestion = closestMatch(service, byName.keys());
-    return `the stack has no such service${suggestion === undefined || suggestion === name ? "" : `; did you mean ${suggestion}?`}`;
+    return `the stack has no such service${suggestion === name ? "" : didYouMean(suggestion)}`;
   }
   if (condition === "service_healthy" && target.job !== undefined)
     return "it is a job, and jobs are never healthy: use service_completed_successfully";

@@ -1,7 +1,7 @@
 // Validates placement rules: constraints, spread preferences, and references to other services, which may be in the
 // stack or already deployed. Pure.
 
-import { closestMatch } from "../../model/closest-match.ts";
+import { closestMatch, didYouMean } from "../../model/closest-match.ts";
 import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../../model/service-spec.ts";
 import { attributeProblem, constraintProblem } from "../../facts/constraint.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
@@ -76,9 +76,9 @@ function unknownServiceMessage(key: string, service: string, knownNames: Iterabl
   const suggestion = closestMatch(service, knownNames);
   const hint =
     suggestion === undefined
-      ? "name a service of the stack, or give the full name of a service outside the stack"
-      : `did you mean ${suggestion}?`;
-  return `${key}: there is no service '${service}'; ${hint}`;
+      ? "; name a service of the stack, or give the full name of a service outside the stack"
+      : didYouMean(suggestion);
+  return `${key}: there is no service '${service}'${hint}`;
 }
 
 /** The target of `with` (co-location) must be a replicated service, and `with` references must not form a cycle. */

@@ -3,7 +3,7 @@
 
 import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
 import { itemsMissingAfterRestore } from "../../facts/missing-items.ts";
-import { closestMatch } from "../../model/closest-match.ts";
+import { closestMatch, didYouMean } from "../../model/closest-match.ts";
 import type { Secret, SecretValue } from "../../model/secret.ts";
 import { secretUses } from "../../model/secret.ts";
 import type { Labels, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
@@ -84,7 +84,7 @@ export function validateStackSecrets(
     errors.push({
       code: "not_found",
       where: `secrets.${name}`,
-      message: `there is no secret '${name}'${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
+      message: `there is no secret '${name}'${didYouMean(suggestion)}`,
       hint: `create it: davit secret create ${isOwn ? `--stack ${stack} ${name} FILE` : name}`,
     });
   }

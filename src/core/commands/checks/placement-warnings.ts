@@ -1,7 +1,7 @@
 // Warns about placement rules that no current node satisfies. The rule may be a typo, but a matching node may also be
 // added later, so the deployment continues. Pure.
 
-import { closestMatch } from "../../model/closest-match.ts";
+import { closestMatch, didYouMean } from "../../model/closest-match.ts";
 import type { Node } from "../../model/records.ts";
 import type { Constraint, ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
@@ -67,7 +67,7 @@ function constraintHint(state: State, nodes: readonly Node[], constraint: Constr
   const values = nodes.flatMap((node) => attributeOf(node, state.nodeStatus.get(node.id), attribute) ?? []);
   if (values.length === 0) return labelHint(nodes, attribute);
   const suggestion = closestMatch(value, values);
-  return suggestion === undefined || suggestion === value ? "" : `; did you mean ${suggestion}?`;
+  return suggestion === value ? "" : didYouMean(suggestion);
 }
 
 function labelHint(nodes: readonly Node[], attribute: string): string {

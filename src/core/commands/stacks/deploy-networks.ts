@@ -3,7 +3,7 @@
 
 import { specOf } from "../../facts/current-version.ts";
 import { deepEqual } from "../../model/canonical.ts";
-import type { Network } from "../../model/records.ts";
+import type { Network, Service } from "../../model/records.ts";
 import type { NetworkSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import {
@@ -45,7 +45,8 @@ export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
  * have defined it. Any stack may then define the network.
  */
 function isUnusedByOwner(state: State, network: Network): boolean {
-  return network.external && (network.isKeptForOthers !== true || !stacksUsing(state, network).has(network.stack));
+  const isUsedByOwner = servicesOn(state, network).some(({ stack }) => stack === network.stack);
+  return network.external && (network.isKeptForOthers !== true || !isUsedByOwner);
 }
 
 /**
@@ -57,25 +58,24 @@ export function removeNetworks(deploy: DeployContext, namesToKeep: ReadonlySet<s
   const unusedNetworks = [...state.network.values()].filter(
     (network) =>
       !namesToKeep.has(network.name) &&
-      (network.stack === stack || (network.external && stacksUsing(state, network).has(stack))),
+      (network.stack === stack || (network.external && servicesOn(state, network).some((one) => one.stack === stack))),
   );
   for (const network of unusedNetworks.sort(byName)) {
-    const otherStacks = [...stacksUsing(state, network)].filter((other) => other !== stack);
-    if (otherStacks.length === 0) {
+    const names = servicesOn(state, network)
+      .flatMap((one) => (one.stack === stack ? [] : one.name))
+      .sort();
+    if (names.length === 0) {
       changeSet.remove("network", network);
       addStepWithEvent(deploy, "remove", "network", network, "");
     } else if (!network.external) {
       changeSet.replace("network", network, { ...network, external: true, isKeptForOthers: true });
-      const names = otherStacks.map((other) => other ?? "services without a stack").sort();
       addStepWithEvent(deploy, "update", "network", network, `it is kept, because it is used by ${names.join(", ")}`);
     }
   }
 }
 
-/** Returns the stacks that have a service on the network. Undefined represents services without a stack. */
-function stacksUsing(state: State, { name }: Network): ReadonlySet<string | undefined> {
-  const members = [...state.service.values()].filter((service) =>
+function servicesOn(state: State, { name }: Network): readonly Service[] {
+  return [...state.service.values()].filter((service) =>
     specOf(state, service).template.networks.some(({ network }) => network === name),
   );
-  return new Set(members.map(({ stack }) => stack));
 }

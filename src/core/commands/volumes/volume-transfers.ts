@@ -45,7 +45,7 @@ export type MoveInput = {
  * and `unavailable` if a node is disconnected.
  */
 export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): Command<Volume> {
-  return (state, { nowMs, newId }) => {
+  return (state, { nowMs, newId, isConfined }) => {
     const volume = resolveDataVolume(state, ref, "move volume");
     const existing = transferOf(state, volume.id);
     if (node === undefined && existing?.from !== undefined) return unchanged(volume);
@@ -70,7 +70,8 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     for (const item of [sourceNode, targetNode]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
     const reason =
-      targetNodeProblem(world, nowMs, volumeIds, targetNode.id) ?? partnerProblem(world, volumes, targetNode.id);
+      targetNodeProblem(world, nowMs, volumeIds, targetNode.id, isConfined !== true) ??
+      partnerProblem(world, volumes, targetNode.id);
     if (reason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${reason}`, {
         hint: "davit service explain SERVICE shows what its tasks need",
