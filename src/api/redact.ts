@@ -8,7 +8,7 @@ import type { ServiceDetailView } from "../contract/services.ts";
 import type { IngressSpec } from "../core/model/ingress.ts";
 import type { Mount } from "../core/model/mounts.ts";
 import { programOf } from "../core/model/program-name.ts";
-import type { Hook, Labels, ServiceSpec } from "../core/model/service-spec.ts";
+import type { Hook, Labels, ServiceSpec, TaskTemplate } from "../core/model/service-spec.ts";
 
 /** The placeholder for a redacted value. */
 export const REDACTED = "********";
@@ -19,6 +19,9 @@ const PASSWORD_HASH = /\$(?:apr1|argon2\w*|2[abxy]|[156y])\$|\{SHA\}/;
 
 /** Returns a digest that only this cluster can compute. Equal hashes get equal digests, so changes stay visible. */
 type KeyedHash = (hash: string) => string;
+type Verdicts<Value> = {
+  readonly [Key in keyof Value]-?: "shown" | ((field: NonNullable<Value[Key]>) => Value[Key]);
+};
 
 export function redactService(view: ServiceDetailView, keyed: KeyedHash): ServiceDetailView {
   return {
@@ -33,31 +36,82 @@ export function redactService(view: ServiceDetailView, keyed: KeyedHash): Servic
   };
 }
 
+/** Applies a verdict to each field. A field without one does not compile, so viewers see no new field by accident. */
+function byFields<Value extends object>(value: Value, verdicts: NoInfer<Verdicts<Value>>): Value {
+  const entries = Object.entries(value).flatMap(([key, field]) => {
+    const verdict = verdicts[key as keyof Value] as "shown" | ((field: unknown) => unknown) | undefined;
+    return verdict === undefined || field === undefined ? [] : [[key, verdict === "shown" ? field : verdict(field)]];
+  });
+  return Object.fromEntries(entries) as Value;
+}
+
 function redactSpec(spec: ServiceSpec, keyed: KeyedHash): ServiceSpec {
-  const { template, labels, ingress } = spec;
-  const health = { ...template.health, probe: redactProbe(template.health.probe) };
-  return {
-    ...spec,
-    labels: redactLabels(labels),
-    template: { ...template, container: redactContainer(template.container, keyed), health },
-    ...(ingress && { ingress: ingress.map(redactRoute) }),
-  };
+  return byFields(spec, {
+    name: "shown",
+    stack: "shown",
+    labels: redactLabels,
+    mode: "shown",
+    job: "shown",
+    dependsOn: "shown",
+    links: "shown",
+    template: (template) => redactTemplate(template, keyed),
+    imageCheck: "shown",
+    exposed: "shown",
+    reach: "shown",
+    update: "shown",
+    rollback: "shown",
+    ingress: (routes) => routes.map(redactRoute),
+    replaceAfterMs: "shown",
+    unpinned: "shown",
+    scale: "shown",
+    autoscale: "shown",
+    rebalance: "shown",
+  });
+}
+
+function redactTemplate(template: TaskTemplate, keyed: KeyedHash): TaskTemplate {
+  return byFields(template, {
+    container: (container) => redactContainer(container, keyed),
+    resources: "shown",
+    placement: "shown",
+    restart: "shown",
+    health: (health) => ({ ...health, probe: redactProbe(health.probe) }),
+    ports: "shown",
+    networks: "shown",
+    settleMs: "shown",
+    onLeaseLost: "shown",
+    leaseMs: "shown",
+  });
 }
 
 function redactContainer(container: ContainerSpec, keyed: KeyedHash): ContainerSpec {
-  const { entrypoint, command, logging, postStart, preStop } = container;
-  return {
-    ...container,
-    env: redactValues(container.env),
-    labels: redactLabels(container.labels),
-    mounts: container.mounts.map((mount) => redactMount(mount, keyed)),
-    ...(entrypoint && { entrypoint: redactArguments(entrypoint) }),
+  return byFields(container, {
+    image: "shown",
+    pullPolicy: "shown",
+    entrypoint: redactArguments,
     // After an entrypoint, the first word of the command is an argument too.
-    ...(command && { command: entrypoint === undefined ? redactArguments(command) : command.map(() => REDACTED) }),
-    ...(logging && { logging: { ...logging, options: redactValues(logging.options) } }),
-    ...(postStart && { postStart: postStart.map(redactHook) }),
-    ...(preStop && { preStop: preStop.map(redactHook) }),
-  };
+    command: (words) => (container.entrypoint === undefined ? redactArguments(words) : words.map(() => REDACTED)),
+    env: redactValues,
+    secretEnv: "shown",
+    labels: redactLabels,
+    mounts: (mounts) => mounts.map((mount) => redactMount(mount, keyed)),
+    stopGraceMs: "shown",
+    stopSignal: "shown",
+    workingDir: "shown",
+    user: "shown",
+    groups: "shown",
+    hostname: "shown",
+    domainname: "shown",
+    init: "shown",
+    tty: "shown",
+    openStdin: "shown",
+    readOnly: "shown",
+    logging: (logging) => byFields(logging, { driver: "shown", options: redactValues }),
+    networkMode: "shown",
+    postStart: (hooks) => hooks.map(redactHook),
+    preStop: (hooks) => hooks.map(redactHook),
+    runtime: "shown",
+  });
 }
 
 /** The ID of a config is the SHA-256 of its contents, which viewers cannot read. */
@@ -74,17 +128,40 @@ function redactProbe(probe: Probe): Probe {
 }
 
 function redactRoute(route: IngressSpec): IngressSpec {
-  const { users, requestHeaders, responseHeaders } = route;
-  return {
-    ...route,
-    ...(users && { users: users.map(({ name }) => ({ name, hash: REDACTED })) }),
-    ...(requestHeaders && { requestHeaders: redactValues(requestHeaders) }),
-    ...(responseHeaders && { responseHeaders: redactValues(responseHeaders) }),
-  };
+  return byFields(route, {
+    host: "shown",
+    path: "shown",
+    port: "shown",
+    tls: "shown",
+    plainHttp: "shown",
+    protocol: "shown",
+    sticky: "shown",
+    stripPath: "shown",
+    responseTimeoutMs: "shown",
+    tunnelTimeoutMs: "shown",
+    maxBodyBytes: "shown",
+    users: (users) => users.map(({ name }) => ({ name, hash: REDACTED })),
+    requestHeaders: redactValues,
+    responseHeaders: redactValues,
+    rateLimit: "shown",
+    allow: "shown",
+    deny: "shown",
+    maintenancePage: "shown",
+    errorPages: "shown",
+    compress: "shown",
+    redirectTo: "shown",
+    accessLog: "shown",
+  });
 }
 
 function redactHook(hook: Hook): Hook {
-  return { ...hook, argv: redactArguments(hook.argv), env: redactValues(hook.env) };
+  return byFields(hook, {
+    argv: redactArguments,
+    env: redactValues,
+    user: "shown",
+    workingDir: "shown",
+    privileged: "shown",
+  });
 }
 
 function redactArguments(argv: readonly string[]): readonly string[] {
