@@ -4,11 +4,15 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { checkForeignBackups } from "../../src/core/backups/ownership.ts";
+import { type CommandContext, unchanged } from "../../src/core/commands/command.ts";
+import { confine } from "../../src/core/confinement/confine.ts";
 import { textFilter } from "../../src/core/confinement/hidden-texts.ts";
+import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { serviceRule } from "../../src/core/grants/spec-rules.ts";
 import { StackScope } from "../../src/core/grants/stack-scope.ts";
 import { GRANT_KINDS } from "../../src/core/model/grants.ts";
 import { asId } from "../../src/core/model/ids.ts";
+import type { Cluster } from "../../src/core/model/records.ts";
 import { initialState } from "../fakes/world-model.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 
@@ -77,4 +81,15 @@ test.each([
 ])("the password hash %s needs a grant only if it is slow for the proxy to check", (hash, needsGrant) => {
   const ingress = [{ host: "ci.test", path: "/", port: 80, tls: "off", users: [{ name: "ann", hash }] }] as const;
   expect(requiredGrantsOf({}, { ingress }).includes("priority")).toBe(needsGrant);
+});
+
+test("a confined token's command may change the cluster's lists about stacks, but not its settings", () => {
+  const state = initialState();
+  const changing = (fields: Partial<Cluster>) => () =>
+    confine({ token: "ci", pattern: "ci" }, () => ({
+      ...unchanged(undefined),
+      changes: [{ op: "put", kind: "cluster", record: { ...clusterOf(state), ...fields } }],
+    }))(state, {} as CommandContext);
+  expect(changing({ namedConfigs: [] })).not.toThrow();
+  expect(changing({ stackGrants: [{ stack: "ci", grants: ["privileged"] }] })).toThrow("changes something outside");
 });

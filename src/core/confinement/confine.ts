@@ -5,6 +5,7 @@
 // that the stack has no grant for. Pure.
 
 import type { Command, CommandContext } from "../commands/command.ts";
+import { clusterOf } from "../facts/nodes.ts";
 import { mountedTogether } from "../facts/volume-users.ts";
 import { currentVersion } from "../facts/current-version.ts";
 import { dataNodesOf } from "../facts/copies.ts";
@@ -32,6 +33,7 @@ import {
   type Violation,
   volumeViolations,
 } from "../grants/missing-grants.ts";
+import { changesOnlyWritableFields } from "./cluster-fields.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
 import { affectsVolumeData, checkNodesHaveReported, checkVolumeOwnersAreKnown } from "./restored-volumes.ts";
 import { StackScope } from "../grants/stack-scope.ts";
@@ -133,6 +135,8 @@ function groupByStack(
   const byStack = new Map<string, Change[]>();
   for (const change of changes) {
     const stacksOf = STACKS_OF_RECORD[change.kind];
+    if (change.kind === "cluster" && !changesOnlyWritableFields(clusterOf(before), clusterOf(after)))
+      throw outsideError(confinement, "something");
     if (stacksOf === "shared" || isUnusedNetwork(before, change)) continue;
     const id = change.op === "put" ? change.record.id : change.id;
     const stacks = [before, after].flatMap((state) => {

@@ -6,9 +6,9 @@ import { deepEqual } from "../model/canonical.ts";
 import { withoutSuggestions } from "../model/closest-match.ts";
 import { DavitError } from "../model/errors.ts";
 import { isGranted } from "../model/grants.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
-import { fitsOneStack, visibleGrants } from "../grants/stack-scope.ts";
+import { fitsOneStack } from "../grants/stack-scope.ts";
 
 /** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;
@@ -87,7 +87,8 @@ export const withAdminNotes: TextFilter = filterOf((text) => {
 });
 
 function grantsOfPattern(state: State, pattern: string): readonly string[] {
-  return [...state.cluster.values()].flatMap((cluster) => visibleGrants(cluster, pattern)).flatMap((one) => one.grants);
+  const [cluster] = state.cluster.values();
+  return (cluster?.stackGrants ?? []).flatMap(({ stack, grants }) => (patternsOverlap(pattern, stack) ? grants : []));
 }
 
 function nodeAddresses(state: State): readonly string[] {

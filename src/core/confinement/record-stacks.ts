@@ -46,7 +46,7 @@ export const STACKS_OF_RECORD: { readonly [Kind in RecordKind]: StacksOf<RecordK
   network: ofItself,
   secret: ofItself,
   image: ofItself,
-  // The cluster's record lists the volumes that were removed without their data, and what is missing since a restore.
+  // cluster-fields.ts has a verdict for each field.
   cluster: "shared",
   // The keys of these two are digests of their contents.
   configFile: "shared",

@@ -7,13 +7,14 @@ import { currentVersion } from "../facts/current-version.ts";
 import type { Certificate } from "../model/certificate.ts";
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
-import type { Cluster, Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
-import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
+import type { Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
+import { matchesStack } from "../model/stack-name.ts";
 import type { VolumeBackup } from "../model/volume-backup.ts";
 import { emptyState, type MutableState, RECORD_KINDS, type State } from "../model/world.ts";
+import { visibleCluster } from "./cluster-fields.ts";
 import { type TextFilter, textFilter } from "./hidden-texts.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-import { grantsOf, visibleGrants } from "../grants/stack-scope.ts";
+import { grantsOf } from "../grants/stack-scope.ts";
 
 export function visibleState(state: State, pattern: string): State {
   const visible = emptyState();
@@ -30,10 +31,7 @@ export function visibleState(state: State, pattern: string): State {
   hideTexts(visible, state, hide);
   add(
     "cluster",
-    [...state.cluster.values()].map((cluster) => ({
-      ...visibleCluster(cluster, pattern),
-      ...visibleHolds(cluster, pattern, hide),
-    })),
+    [...state.cluster.values()].map((cluster) => visibleCluster(cluster, pattern, hide)),
   );
   add(
     "configFile",
@@ -68,10 +66,9 @@ function adderFor(visible: MutableState) {
 /** Filters the texts that davit has written into the token's own records. */
 function hideTexts(visible: MutableState, state: State, hide: TextFilter): void {
   const add = adderFor(visible);
-  // The planner's reasons name the services that hold a port or a volume.
-  for (const kind of ["task", "rollout", "run"] as const) add(kind, [...visible[kind].values()].map(hide));
-  // The failures of backups and copies can name nodes' addresses, other volumes, and services that mount the volume.
-  for (const kind of ["volumePin", "volumeReplica", "volumeTransfer"] as const)
+  // The planner's reasons name the services that hold a port or a volume. The failures of backups and copies can name
+  // nodes' addresses, other volumes, and services that mount the volume.
+  for (const kind of ["task", "rollout", "run", "volumePin", "volumeReplica", "volumeTransfer"] as const)
     add(kind, [...visible[kind].values()].map(hide));
   add(
     "volumeBackup",
@@ -142,45 +139,6 @@ function withVisibleCheck(state: State, visible: State, record: VolumeBackup): V
 function visibleCertificate(certificate: Certificate, filter: TextFilter): Certificate {
   if (certificate.lastError === undefined) return certificate;
   return { ...certificate, lastError: filter(certificate.briefError ?? "the last attempt failed") };
-}
-
-function visibleCluster(cluster: Cluster, pattern: string): Cluster {
-  const { id, name, createdAtMs, addressPool, logRetention, nodesUnreportedSinceRestore } = cluster;
-  const stackGrants = visibleGrants(cluster, pattern);
-  const limits = (cluster.limits ?? []).filter(({ stack }) => stack === undefined || patternsOverlap(pattern, stack));
-  const namedConfigs = (cluster.namedConfigs ?? []).filter(({ stack }) => matchesStack(pattern, stack));
-  return {
-    id,
-    name,
-    createdAtMs,
-    addressPool,
-    stackGrants,
-    limits,
-    namedConfigs,
-    stackProjects: (cluster.stackProjects ?? []).filter(({ stack }) => matchesStack(pattern, stack)),
-    ...(cluster.folderPins && {
-      folderPins: cluster.folderPins.flatMap((pin) =>
-        matchesStack(pattern, pin.stack) ? { ...pin, hostKey: "" } : [],
-      ),
-    }),
-    ...(cluster.imageVolumePins && {
-      imageVolumePins: cluster.imageVolumePins.flatMap((pin) =>
-        matchesStack(pattern, pin.stack) ? { ...pin, hostKey: "" } : [],
-      ),
-    }),
-    ...(logRetention && { logRetention }),
-    ...(nodesUnreportedSinceRestore && { nodesUnreportedSinceRestore }),
-  };
-}
-
-/** Returns only those entries of a restore's record that keep the token's own services from starting. */
-function visibleHolds({ restore }: Cluster, pattern: string, hide: TextFilter): Pick<Cluster, "restore"> {
-  const missing = (restore?.missing ?? []).flatMap((item) =>
-    item.kind === "service" && item.heldVolumes !== undefined && matchesStack(pattern, item.stack)
-      ? { ...item, description: hide(item.description) }
-      : [],
-  );
-  return missing.length === 0 ? {} : { restore: { missing, uncheckedServices: [], uncheckedNodes: [] } };
 }
 
 function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }: Node): Node {

@@ -6,13 +6,11 @@
 
 import { itemsMissingAfterRestore, missingImages } from "../facts/missing-items.ts";
 import { dashboardOf } from "../model/dashboard.ts";
-import type { StackGrants } from "../model/grants.ts";
 import { normalizeImageName, splitDigest } from "../model/image.ts";
 import { coversHost, type IngressSpec } from "../model/ingress.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
-import type { Cluster } from "../model/records.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
-import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
+import { matchesStack } from "../model/stack-name.ts";
 import { PASSWORD_SECRET } from "../model/volume-backup.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { isOthers, type OwnedKind, type Owner, ownerTable } from "./owners.ts";
@@ -211,11 +209,6 @@ export function fitsOneStack(name: string): boolean {
 export function grantsOf(state: State, stack: string): readonly string[] {
   const [cluster] = state.cluster.values();
   return (cluster?.stackGrants ?? []).flatMap((entry) => (matchesStack(entry.stack, stack) ? entry.grants : []));
-}
-
-/** Returns the grants of the stacks that a token with this pattern can use. */
-export function visibleGrants({ stackGrants = [] }: Cluster, pattern: string): readonly StackGrants[] {
-  return stackGrants.filter(({ stack }) => patternsOverlap(pattern, stack));
 }
 
 /** Returns the names and patterns of the stacks that have an object or a token, or that a restore has found missing. */
