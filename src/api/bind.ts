@@ -152,7 +152,7 @@ function checkAccess(api: BindContext, c: ApiContext, access: Access, action: st
   if (!allowed) throw auditAndCreateForbiddenError(api.deps, actor, action, new URL(c.req.url).pathname);
 }
 
-/** Throws `forbidden` if the caller is confined (sees only certain stacks) and the endpoint refuses such callers. */
+/** Throws `forbidden` if the caller is confined and the endpoint refuses such callers. */
 function checkConfinement({ deps }: BindContext, c: ApiContext, { route }: AnyEndpoint, action: string): void {
   const refusal = confinedRefusalOf(route);
   if (refusal !== undefined) refuseIfConfined(deps, c.get("actor"), { action, subject: c.req.path, ...refusal });

@@ -1,5 +1,5 @@
-// Handles the API endpoints for the grants of stacks, and builds their views. A grant lets confined tokens (API tokens
-// restricted to certain stacks) use something that is otherwise refused, such as a port.
+// Handles the API endpoints for the grants of stacks, and builds their views. A grant lets confined tokens use
+// something that is otherwise refused, such as a port.
 
 import type * as contract from "../contract/grants.ts";
 import { changeGrants } from "../core/commands/grants.ts";

@@ -300,7 +300,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
     ...edgeFieldsOf(world, node, sessionStatus),
-    // For a confined token (one restricted to certain stacks), the address and the host key have already been blanked.
+    // For a confined token, the address and the host key have already been blanked.
     hostKeyFingerprint: node.address.host === "" ? "" : fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
     resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),

@@ -1,5 +1,5 @@
 // Maps each role to its scopes (the permissions signed into a token), and checks whether scopes allow a requested kind
-// of access. A confined token may see and change only the stacks that match one name or pattern. Pure.
+// of access. Pure.
 
 import type { Role, UserToken } from "../core/model/records.ts";
 import { matchesStack } from "../core/model/stack-name.ts";

@@ -1,5 +1,5 @@
-// Defines the `davit grant` commands. A confined token is an API token restricted to certain stacks. A grant lets such
-// tokens use something in a stack that is otherwise refused, such as a host name or a port.
+// Defines the `davit grant` commands. A grant lets confined tokens use something in a stack that is otherwise refused,
+// such as a host name or a port.
 
 import { buildCommand } from "@stricli/core";
 import type { StackGrantsView } from "../contract/grants.ts";

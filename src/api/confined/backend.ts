@@ -1,6 +1,6 @@
-// Wraps the backend for one confined token: a token that may see and change only certain stacks. Such a token uses the
-// normal API handlers. But the handlers read a state that has only the token's stacks, and their commands are checked
-// inside the commit. So no handler has to filter out the other stacks itself.
+// Wraps the backend for one confined token. The token uses the normal API handlers. But the handlers read a state that
+// has only the token's stacks, and their commands are checked inside the commit. So no handler has to filter out the
+// other stacks itself.
 
 import type { Duplex } from "node:stream";
 import type { DeployStepView } from "../../contract/stacks.ts";

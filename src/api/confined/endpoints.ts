@@ -1,6 +1,5 @@
-// Lists which endpoints a confined token may call. A confined token is an API token that is restricted to certain
-// stacks and has no access to the hosts. If an endpoint has no rule here, the file does not compile.
-// The token's role is still checked for an allowed endpoint. The endpoint's handler gets the restricted backend from
+// Lists which endpoints a confined token may call. If an endpoint has no rule here, the file does not compile. The
+// token's role is still checked for an allowed endpoint. The endpoint's handler gets the restricted backend from
 // backend.ts.
 
 import type { Api } from "../../contract/api.ts";

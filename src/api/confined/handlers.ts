@@ -1,5 +1,5 @@
-// Creates and caches the API handlers for each confined token, which is an API token restricted to certain stacks.
-// These handlers use a backend that is restricted to the token's stacks.
+// Creates and caches the API handlers for each confined token. These handlers use a backend that is restricted to the
+// token's stacks.
 
 import { confinementOfScopes } from "../../auth/roles.ts";
 import type { Contract } from "../../contract/api.ts";

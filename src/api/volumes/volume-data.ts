@@ -166,7 +166,7 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   try {
     yield* backend.readVolume(nodeId, volume);
   } catch (error) {
-    // A confined token (a token restricted to certain stacks) is refused before anything is read.
+    // A confined token is refused before anything is read.
     if (error instanceof DavitError && error.code === "forbidden") throw error;
     const { id, name } = volume;
     const message = `cannot export ${name}: ${reasonOf(error)}`;

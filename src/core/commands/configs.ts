@@ -117,8 +117,7 @@ function checkInput(state: State, input: ConfigInput, id: string, context: Comma
     ...validateStackName(stack),
     ...problems.flatMap((problem) => (problem === false ? [] : validationError(name, problem))),
   ]);
-  // Without this check, a confined token (one that is restricted to certain stacks) could take the names that other
-  // stacks need.
+  // Without this check, a confined token could take the names that other stacks need.
   if (context.isConfined === true && (stack === undefined || !new StackScope(state, stack).owns("config", name)))
     throw new DavitError(
       "forbidden",

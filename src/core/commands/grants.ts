@@ -1,6 +1,6 @@
-// Defines the command that adds and removes the grants of a stack. A grant lets confined tokens (API tokens
-// restricted to certain stacks) use something that is otherwise refused, such as a port. Grants are stored in the
-// cluster's record, so they outlive the stack, and earlier davit releases do not drop them. Pure.
+// Defines the command that adds and removes the grants of a stack. A grant lets confined tokens use something that is
+// otherwise refused, such as a port. Grants are stored in the cluster's record, so they outlive the stack, and earlier
+// davit releases do not drop them. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";

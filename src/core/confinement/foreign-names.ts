@@ -1,5 +1,5 @@
-// Records in an event which objects of other stacks its message names. The event outlives them, and a confined token (one
-// that is restricted to certain stacks) must not learn their names after they are gone either. Pure.
+// Records in an event which objects of other stacks its message names. The event outlives them, and a confined token
+// must not learn their names after they are gone either. Pure.
 
 import type { EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";

@@ -1,6 +1,6 @@
-// Finds the stack that a record belongs to, for every kind of record. A confined token (a token that is restricted to
-// certain stacks) sees and changes only the records of those stacks. This file also adds the stack to each event when
-// the event is committed, because the event's subject may be deleted later. Pure.
+// Finds the stack that a record belongs to, for every kind of record. A confined token sees and changes only the
+// records of those stacks. This file also adds the stack to each event when the event is committed, because the event's
+// subject may be deleted later. Pure.
 
 import type { Change, EventDraft, RecordKind, RecordKinds } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";

@@ -1,6 +1,5 @@
 // Builds the part of the state that a confined token may see: the records of the token's stacks, and the nodes without
-// their addresses. A confined token is restricted to the stacks that match its pattern, and to what an admin has
-// granted to those stacks. Views that are built from this reduced state cannot show anything else. Pure.
+// their addresses. Views that are built from this reduced state cannot show anything else. Pure.
 
 import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
 import { currentVersion } from "../facts/current-version.ts";

@@ -1,5 +1,5 @@
-// Tells which confined tokens cover a stack. Such a token is restricted to the stacks that match its pattern, and its
-// owner may be a stranger, so some decisions treat those stacks with more care. Pure.
+// Tells which confined tokens cover a stack. Such a token's owner may be a stranger, so some decisions treat those
+// stacks with more care. Pure.
 
 import type { ServiceVersion } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";

@@ -1,6 +1,6 @@
-// Defines which container settings a confined token (an API token restricted to certain stacks) may use. A setting is
-// allowed if it affects only the container itself, or only restricts the container. Any other setting is refused, or
-// needs a grant, which is a permission that an admin gives to the stack. Pure.
+// Defines which container settings a confined token may use. A setting is allowed if it affects only the container
+// itself, or only restricts the container. Any other setting is refused, or needs a grant, which is a permission that
+// an admin gives to the stack. Pure.
 
 import { isServerlessFunction, stopTimeoutMs } from "../model/function.ts";
 import { grantOf } from "../model/grants.ts";

@@ -1,7 +1,6 @@
-// Builds the rule tables that decide which settings a confined token (an API token restricted to certain stacks) may
-// use. Every field of a specification has a rule: "allowed", or a function that returns the grants (permissions from an
-// admin) that the field's value requires. A table that lacks a field does not compile. At run time, a field that is not
-// in the table is refused. Pure.
+// Builds the rule tables that decide which settings a confined token may use. Every field of a specification has a
+// rule: "allowed", or a function that returns the grants (permissions from an admin) that the field's value requires. A
+// table that lacks a field does not compile. At run time, a field that is not in the table is refused. Pure.
 
 import { type GrantKind, grantOf } from "../model/grants.ts";
 import type { StackScope } from "./stack-scope.ts";

@@ -1,6 +1,6 @@
-// Defines a rule for every setting of a service, a volume and a network. The rules apply to confined tokens, which are
-// restricted to their own stacks. A rule says whether the setting is allowed, is refused, or needs a grant (a
-// permission from an admin). The rules for container settings are in container-rules.ts. Pure.
+// Defines a rule for every setting of a service, a volume and a network. The rules apply to confined tokens. A rule
+// says whether the setting is allowed, is refused, or needs a grant (a permission from an admin). The rules for
+// container settings are in container-rules.ts. Pure.
 
 import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
 import { hasDriverSettings } from "../facts/removed-volumes.ts";

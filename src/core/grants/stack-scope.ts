@@ -1,8 +1,7 @@
-// Decides which services, volumes, networks, secrets, configs, images and host names are a stack's own. An existing object
-// belongs to the stack in its record. A new object belongs to the stack whose name is the prefix of the object's name.
-// A volume, network or secret without that prefix is never the stack's own.
-// A confined token (an API token restricted to certain stacks) may use only a stack's own objects, unless an admin has
-// given the stack a grant (a permission) for another object. Pure.
+// Decides which services, volumes, networks, secrets, configs, images and host names are a stack's own. An existing
+// object belongs to the stack in its record. A new object belongs to the stack whose name is the prefix of the object's
+// name. A volume, network or secret without that prefix is never the stack's own. A confined token may use only a
+// stack's own objects, unless an admin has given the stack a grant (a permission) for another object. Pure.
 
 import { itemsMissingAfterRestore, missingImages } from "../facts/missing-items.ts";
 import { dashboardOf } from "../model/dashboard.ts";

@@ -106,7 +106,7 @@ export type Cluster = {
   readonly notificationChannels?: readonly NotificationChannel[];
   /** Present while the ingress serves the dashboard. */
   readonly dashboard?: DashboardSettings;
-  /** What an admin allows confined tokens (tokens restricted to some stacks) to use in each stack. Sorted by stack. */
+  /** What an admin allows confined tokens to use in each stack. Sorted by stack. */
   readonly stackGrants?: readonly StackGrants[];
   /** The projects that stacks were deployed from. The entry of a removed stack stays until the next deployment. */
   readonly stackProjects?: readonly { readonly stack: string; readonly project: StackProject }[];
@@ -673,7 +673,10 @@ export type UserToken = {
   readonly role: Role;
   /** Restricts a deployer to one stack. For a confined token, it may be a pattern such as `shop-pr*`. */
   readonly stack?: string;
-  /** Set if the token sees and changes only its stacks, and can use only what `Cluster.stackGrants` allows them. */
+  /**
+   * Set for a confined token: one that sees and changes only the stacks that match `stack`, and has no access to the
+   * hosts. Anything else needs a grant, which is an admin's permission for a stack (`Cluster.stackGrants`).
+   */
   readonly confined?: true;
   readonly createdAtMs: WallMs;
   readonly expiresAtMs: WallMs;

@@ -178,8 +178,8 @@ function needsUserDecision(state: State, replica: VolumeReplica): boolean {
 
 /**
  * Whether this stack's `auto_promote` setting may promote all of `volumes`. Volumes that are mounted together are
- * promoted together, and a promotion gives up their newest writes. If a confined token (an API token restricted to
- * certain stacks) controls this stack, the setting must not give up the writes of a stack outside the token's scope.
+ * promoted together, and a promotion gives up their newest writes. If a confined token controls this stack, the setting
+ * must not give up the writes of a stack outside the token's scope.
  */
 function mayPromoteAll(state: State, stack: string | undefined, volumes: readonly Volume[]): boolean {
   return confinedPatternsOf(state, stack).every((pattern) =>
