@@ -11,7 +11,7 @@ import { renderTable } from "./render/table.ts";
 
 const ARGUMENTS = variadicRefArgument(
   "STACK GRANT",
-  "a stack or a pattern such as 'shop-pr*', then its grants",
+  "a stack or a pattern such as 'shop-pr-*', then its grants",
   completeStackNames,
 );
 

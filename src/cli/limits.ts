@@ -26,7 +26,7 @@ export const limits = buildCommand<Flags, [], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "only this stack, or the stacks of a pattern such as 'shop-pr*'",
+        brief: "only this stack, or the stacks of a pattern such as 'shop-pr-*'",
         placeholder: "STACK",
       },
       tasks: limitFlag("tasks", "the replicas of all services of a stack"),

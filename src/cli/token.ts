@@ -40,7 +40,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "the only stack that it can deploy; with --confined also a pattern such as 'shop-pr*'",
+        brief: "the only stack that it can deploy; with --confined also a pattern such as 'shop-pr-*'",
         placeholder: "NAME",
       },
       confined: { kind: "boolean", brief: "keep it away from the nodes and from other stacks", default: false },

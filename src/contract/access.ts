@@ -32,7 +32,7 @@ const tokenRequestSchema = z
     role: z.enum(["admin", "deployer", "viewer"]),
     /**
      * Limits a deployer token to one stack. With `confined`, the role may also be `viewer`, and the value may be a
-     * pattern such as `shop-pr*`.
+     * pattern such as `shop-pr-*`.
      */
     stack: optional(z.string()),
     /** The token sees and changes only its own stacks. It can use only what an admin has granted to those stacks. */

@@ -8,7 +8,7 @@ import { optional, text } from "./response-fields.ts";
 
 const stackGrantsSchema = z
   .object({
-    /** The name of a stack, or a pattern such as `shop-pr*`. */
+    /** The name of a stack, or a pattern such as `shop-pr-*`. */
     stack: text,
     grants: z.array(text),
     /** The grants that the stack's services and old tasks need and lack. Confined tokens cannot keep those settings. */

@@ -1,6 +1,6 @@
 // Enforces the limits of stacks, and defines the command that changes them. A change is refused only if it makes a
 // quantity grow and the quantity ends above its limit. So a stack that is above a limit can still run, be deployed and
-// shrink. A scope is the name of a stack, or a pattern such as `shop-pr*` that matches several stacks. Pure.
+// shrink. A scope is the name of a stack, or a pattern such as `shop-pr-*` that matches several stacks. Pure.
 
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { clusterOf } from "../facts/nodes.ts";
@@ -146,7 +146,7 @@ export function setLimits(
 /** Throws `invalid_input` unless `scope` is absent, a stack's name, or the start of a name followed by `*`. */
 export function checkLimitScope(scope: string | undefined): void {
   if (scope === undefined || isStackPattern(scope)) return;
-  throw new DavitError("invalid_input", `'${scope}' is neither a stack's name nor a pattern such as shop-pr*`, {
+  throw new DavitError("invalid_input", `'${scope}' is neither a stack's name nor a pattern such as shop-pr-*`, {
     hint: STACK_NAME_RULE,
   });
 }

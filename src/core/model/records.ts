@@ -671,7 +671,7 @@ export type UserToken = {
   readonly index: number;
   readonly name: string;
   readonly role: Role;
-  /** Restricts a deployer to one stack. For a confined token, it may be a pattern such as `shop-pr*`. */
+  /** Restricts a deployer to one stack. For a confined token, it may be a pattern such as `shop-pr-*`. */
   readonly stack?: string;
   /**
    * Set for a confined token: one that sees and changes only the stacks that match `stack`, and has no access to the

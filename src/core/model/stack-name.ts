@@ -11,7 +11,7 @@ export function isStackName(name: string): boolean {
 /** Describes the rule, for the end of an error message. */
 export const STACK_NAME_RULE = "use 1–63 characters of [a-z0-9_-], starting with a letter or digit";
 
-/** Whether the text is a stack's name, or a prefix of a name followed by `*`, such as `shop-pr*`. */
+/** Whether the text is a stack's name, or a prefix of a name followed by `*`, such as `shop-pr-*`. */
 export function isStackPattern(text: string): boolean {
   return isStackName(text.replace(/\*$/, ""));
 }
