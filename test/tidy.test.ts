@@ -17,6 +17,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { isDocument, missingPaths } from "./tidy/doc-paths.ts";
+import { ownSentenceMatches } from "./tidy/own-sentences.ts";
 import { isCode, ROOT, sources } from "./tidy/sources.ts";
 import { styleFaults } from "./tidy/style.ts";
 import { faultRows, faultTableFaults, titleFault, titlesIn } from "./tidy/titles.ts";
@@ -247,6 +248,28 @@ describe("style", () => {
     ["a path of a workplace", "docs/planted.md", "see /workspace/davit/readme\n"],
   ])("the style check reports %s", (_, path, text) => {
     expect(styleFaults({ path, text })).not.toEqual([]);
+  });
+});
+
+describe("davit's own sentences", () => {
+  const writer = { path: "src/api/a.ts", text: 'export const GONE = "the data is gone";' };
+  const matchesIn = (text: string): readonly string[] => ownSentenceMatches([writer, { path: "src/api/b.ts", text }]);
+
+  test("no code decides by the wording of one of davit's own messages", () => {
+    expect(ownSentenceMatches(code.filter(({ path }) => /^(src|workers)\//.test(path)))).toEqual([]);
+  });
+
+  test.each([
+    'message.includes("data is gone")',
+    "reason.startsWith(GONE)",
+    'error.message === "the data is gone"',
+    "const isGone = /^the data is gone$/.test(text);",
+  ])("the sentence check reports a match of a message that davit writes: %s", (text) => {
+    expect(matchesIn(text)).toHaveLength(1);
+  });
+
+  test("the sentence check allows a match of another program's message", () => {
+    expect(matchesIn('stderr.includes("repository is locked")')).toEqual([]);
   });
 });
 
