@@ -201,5 +201,9 @@ test("a deployment with a node's own address fails, and no other node takes that
   const env = { ADDRESS: lab.ip("n3") };
   const { exitCode, stdout, stderr } = await coordinator.cli(["deploy"], { cwd: FLOATING_EXAMPLE, env });
   expect(exitCode, stdout + stderr).not.toBe(0);
-  await untilLogged(MEMBERS, /Starting Keepalived|is in use/, "is in use");
+  for (const host of cluster.nodes)
+    await waitUntil(`keepalived on ${host} refuses the address`, 60_000, async () =>
+      new RegExp(`@${host} .* is in use`).test(await coordinator.must(["service", "logs", SERVICE])),
+    );
+  expect(await coordinator.must(["service", "logs", SERVICE])).not.toContain("Starting Keepalived");
 });
