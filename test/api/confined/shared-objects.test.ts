@@ -6,8 +6,8 @@ import { checkKeysAreNotEmpty } from "../../../src/core/commands/volumes/backup-
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
 import { visibleState } from "../../../src/core/confinement/visible-state.ts";
 import { asId } from "../../../src/core/model/ids.ts";
-import { deploy, refusal } from "../serving.ts";
-import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack } from "./set-up.ts";
+import { deploy, refusal, serve } from "../serving.ts";
+import { backup, confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack } from "./set-up.ts";
 import { listsOf, pinFrom } from "../../fakes/pins.ts";
 
 const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
@@ -214,4 +214,20 @@ test("a confined token does not see the certificate of a host name that it has g
   expect(visibleState(state, "ci").certificate.size).toBe(1);
   await deploy(serving.ci, stack());
   expect(visibleState(state, "ci").certificate.size).toBe(0);
+});
+
+test("the reason of a confined stack's preempted task does not give the priority of the other stack's service", async () => {
+  const serving = await serve();
+  const { client, backend } = serving;
+  backend.model.node("n1");
+  const { ci } = await confinedTo(serving, "ci");
+  const large = { deploy: { resources: { reservations: { cpus: "3" } } } };
+  await deploy(ci, stack(large));
+  backend.run(10_000);
+  await deploy(client, stack({ ...large, "x-davit": { priority: 731, preempt: true } }, {}, "blog"));
+  backend.run(10_000);
+  const tasksFor = async (caller: typeof ci) =>
+    JSON.stringify(await caller("GET /v1/services/{ref}/tasks", { ref: "ci_x", all: true }));
+  expect(await tasksFor(client)).toContain('preempted by blog_x"');
+  expect(await tasksFor(ci)).toContain('preempted by (hidden)"');
 });
