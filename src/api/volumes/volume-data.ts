@@ -1,9 +1,9 @@
 // Handles the API endpoints that export, import and move the data of a volume. Data travels as a tar archive of any
 // size and is streamed to keep memory use low.
 
-import type { Command } from "../../core/commands/command.ts";
+import { type Command, eventOf, outcomeOf } from "../../core/commands/command.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { checkRecordVersion, ChangeSet, type IfMatch } from "../../core/commands/change-set.ts";
+import { checkRecordVersion, type IfMatch } from "../../core/commands/change-set.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
   resolveDataSource,
@@ -168,11 +168,8 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   } catch (error) {
     // A confined token is refused before anything is read.
     if (error instanceof DavitError && error.code === "forbidden") throw error;
-    const { id, name } = volume;
-    const message = `cannot export ${name}: ${reasonOf(error)}`;
-    const changeSet = new ChangeSet();
-    changeSet.addEvent({ type: "volume.export_failed", subject: { kind: "volume", id, name }, message });
-    await backend.mutate(() => changeSet.finish(undefined)).catch(() => undefined);
+    const event = eventOf("volume.export_failed", volume, `cannot export ${volume.name}: ${reasonOf(error)}`);
+    await backend.mutate(() => outcomeOf(undefined, [], [event])).catch(() => undefined);
     throw error;
   }
 }

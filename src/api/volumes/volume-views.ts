@@ -12,8 +12,8 @@ import {
 } from "../../core/facts/copies.ts";
 import {
   formerServicesOf,
-  mountsVolume,
   runningTasksByVolume,
+  servicesMounting,
   servicesWithOldTasksUsing,
 } from "../../core/facts/volume-users.ts";
 import { upgradeWaitReason } from "../../core/protocol/volume-operations.ts";
@@ -92,7 +92,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
   const oldNodeIds = oldDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
   const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
-  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  const services = servicesMounting(state, volume);
   const formerServices = services.length === 0 && ids.length > 0 ? formerServicesOf(state, volume) : [];
   const oldCopyWrites = writesInOldCopiesOf(state, volume).map(({ nodeId, sinceMs, untilMs }) => ({
     node: nodeName(state, nodeId),

@@ -2,7 +2,7 @@
 // volumes that the host had as an earlier node. Pure.
 
 import { hasRecordedData } from "../facts/blocked-volumes.ts";
-import { clusterAfter, clusterOf } from "../facts/nodes.ts";
+import { clusterAfter, clusterOf, putCluster } from "../facts/nodes.ts";
 import { uncopyableReason } from "../facts/volume-transfers.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -11,7 +11,7 @@ import type { Node } from "../model/records.ts";
 import { nextSubnet } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
-import type { Command } from "./command.ts";
+import { type Command, eventOf } from "./command.ts";
 import { awaitVolumesOf, findFormerNode, reassignVolumeData, type ReassignedVolumeData } from "./volumes/node-data.ts";
 import { isMountedByGlobalService } from "../facts/volume-users.ts";
 
@@ -51,21 +51,17 @@ export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
     changeSet.create("node", node);
     const formerNode = findFormerNode(state, { ...node, formerId: data.formerId });
     const recovered = formerNode && reassignVolumeData(state, formerNode, node.id, data.volumeExistsByName);
-    for (const change of recovered?.changes ?? []) changeSet.addChange(change);
+    changeSet.addChanges(recovered?.changes ?? []);
     const awaited = data.hasVolumesOfOtherCluster ? [awaitVolumesOf(state, node)] : [];
-    for (const change of awaited) changeSet.addChange(change);
+    changeSet.addChanges(awaited);
     const { acceptsMissingWitness, ...cluster } = clusterAfter(state, awaited);
-    if (acceptsMissingWitness === true && node.edge === undefined)
-      changeSet.addChange({ op: "put", kind: "cluster", record: cluster });
+    if (acceptsMissingWitness === true && node.edge === undefined) changeSet.addChange(putCluster(cluster));
     const dataMessage = [
       ...(recovered === undefined ? [] : describeRecoveredData(recovered)),
       ...describeOtherData(state, node, data, recovered !== undefined),
     ].join("; ");
-    changeSet.addEvent({
-      type: "node.joined",
-      subject: { kind: "node", id: node.id, name: node.name },
-      message: [`${node.name} joined`, dataMessage].filter((text) => text !== "").join("; "),
-    });
+    const message = [`${node.name} joined`, dataMessage].filter((text) => text !== "").join("; ");
+    changeSet.addEvent(eventOf("node.joined", node, message));
     return changeSet.finish({ node, dataMessage });
   };
 }

@@ -6,8 +6,7 @@ import { describeDemand } from "../autoscale/demand.ts";
 import type { EventDraft, Service, ScalingObstacle } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
-import type { CommandOutcome } from "./command.ts";
-import { serviceEvent } from "./services.ts";
+import { type CommandOutcome, standardEvent } from "./command.ts";
 
 export type ScalingChange = {
   /** The record that the decision was made for. */
@@ -43,7 +42,7 @@ export function applyScalingChanges(state: State, changes: readonly ScalingChang
 function stepEvent(service: Service, step: ScalingStep): EventDraft {
   const { from, to } = step;
   const event = (reason: string): EventDraft =>
-    serviceEvent("service.autoscaled", service, `replicas ${from} → ${to}: ${reason}`);
+    standardEvent("service.autoscaled", service, `replicas ${from} → ${to}: ${reason}`);
   if (step.cause === "bounds") return { ...event("the count was outside min and max"), data: { from, to } };
   const { signal, load, target, windowMs } = step.demand;
   const shrinkReason = to < from ? `it has needed no more for ${SHRINK_WINDOW_MS / 60_000} min; ` : "";

@@ -9,11 +9,11 @@ import { closestMatch, didYouMean } from "../model/closest-match.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { type Command, unchanged } from "./command.ts";
-import { checkRecordVersion, ChangeSet } from "./change-set.ts";
+import { type Command, eventOf, standardEvent, unchanged } from "./command.ts";
+import { ChangeSet, checkRecordVersion, type Unindexed } from "./change-set.ts";
 import { type ValidationError, validationError } from "./checks/validation-error.ts";
 import { resolveService } from "./resolve.ts";
-import { type ServiceRef, serviceEvent } from "./services.ts";
+import { replaceService, type ServiceRef } from "./services.ts";
 
 const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
@@ -45,13 +45,11 @@ export function putCertificate(name: string, certificate: ValidatedCertificate):
           hint: `add a certificate for that host name; this one is for ${certificate.hosts.join(", ")}`,
         },
       );
-    const record = { id: name, source: "own" as const, ...certificate };
     const changeSet = new ChangeSet();
-    if (existing === undefined) changeSet.create("certificate", record);
-    else changeSet.replace("certificate", existing, record);
+    const record = changeSet.replace("certificate", existing, { id: name, source: "own", ...certificate });
     const message = `certificate ${name} ${existing === undefined ? "added" : "replaced"}: ${certificate.hosts.join(", ")}`;
-    changeSet.addEvent({ type: "certificate.added", subject: { kind: "certificate", id: name, name }, message });
-    return changeSet.finish({ ...record, index: (existing?.index ?? 0) + 1 });
+    changeSet.addEvent(eventOf("certificate.added", { id: name, name }, message));
+    return changeSet.finish(record);
   };
 }
 
@@ -74,8 +72,7 @@ export function removeCertificate(name: string): Command<Certificate> {
       );
     const changeSet = new ChangeSet();
     changeSet.remove("certificate", record);
-    const message = `certificate ${name} removed`;
-    changeSet.addEvent({ type: "certificate.removed", subject: { kind: "certificate", id: name, name }, message });
+    changeSet.addEvent(standardEvent("certificate.removed", { id: name, name }));
     return changeSet.finish(record);
   };
 }
@@ -92,10 +89,10 @@ export function renewCertificate(name: string): Command<Certificate> {
         hint: "add the new one under the same name: davit certificate add",
       });
     const changeSet = new ChangeSet();
-    changeSet.replace("certificate", record, { ...record, isRenewalRequested: true });
+    const next = changeSet.replace("certificate", record, { ...record, isRenewalRequested: true });
     const message = `certificate ${name}: renewal requested`;
-    changeSet.addEvent({ type: "certificate.asked", subject: { kind: "certificate", id: name, name }, message });
-    return changeSet.finish({ ...record, isRenewalRequested: true, index: record.index + 1 });
+    changeSet.addEvent(eventOf("certificate.asked", { id: name, name }, message));
+    return changeSet.finish(next);
   };
 }
 
@@ -111,14 +108,12 @@ export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): 
         hint: "add x-davit.ingress to the service, or scale it to 0",
       });
     const { maintenance: _maintenance, ...rest } = service;
-    const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, {
+    const next: Unindexed<"service"> = {
       ...rest,
       updatedAtMs: nowMs,
       ...(input.isOn ? { maintenance: true as const } : {}),
-    });
-    changeSet.addEvent(serviceEvent("service.maintenance", next, input.isOn ? "on" : "off"));
-    return changeSet.finish(next);
+    };
+    return replaceService(service, next, "service.maintenance", input.isOn ? "on" : "off");
   };
 }
 

@@ -23,16 +23,20 @@ export class ChangeSet {
   readonly #preconditions: RecordPrecondition[] = [];
   readonly #events: EventDraft[] = [];
 
-  /** Creates a record with index 1. */
-  create<Kind extends IndexedKind>(kind: Kind, record: Unindexed<Kind>): void {
-    this.#preconditions.push({ kind, id: record.id, index: 0 });
-    this.#changes.push({ op: "put", kind, record: { ...record, index: 1 } } as unknown as Change);
+  /** Creates a record and returns it with index 1. */
+  create<Kind extends IndexedKind>(kind: Kind, fields: Unindexed<Kind>): RecordKinds[Kind] {
+    return this.replace(kind, undefined, fields);
   }
 
-  /** Updates a record and returns it with its new index. */
-  replace<Kind extends IndexedKind>(kind: Kind, before: RecordKinds[Kind], after: Unindexed<Kind>): RecordKinds[Kind] {
-    const record = { ...after, index: before.index + 1 } as unknown as RecordKinds[Kind];
-    this.#preconditions.push({ kind, id: before.id, index: before.index });
+  /** Updates a record, or creates it if there is none `before`. Returns it with its new index. */
+  replace<Kind extends IndexedKind>(
+    kind: Kind,
+    before: RecordKinds[Kind] | undefined,
+    after: Unindexed<Kind>,
+  ): RecordKinds[Kind] {
+    const { id, index } = before ?? { id: after.id, index: 0 };
+    const record = { ...after, index: index + 1 } as unknown as RecordKinds[Kind];
+    this.#preconditions.push({ kind, id, index });
     this.#changes.push({ op: "put", kind, record } as unknown as Change);
     return record;
   }
@@ -45,6 +49,10 @@ export class ChangeSet {
   /** Adds a change to a record that has no index. */
   addChange(change: Change): void {
     this.#changes.push(change);
+  }
+
+  addChanges(changes: readonly Change[]): void {
+    for (const change of changes) this.addChange(change);
   }
 
   addEvent(event: EventDraft): void {

@@ -96,6 +96,9 @@ export type CommandOutcome<Result> = {
 /** Throws DavitError if the request is invalid. It must be pure, because it may run more than once. */
 export type Command<Result> = (state: State, context: CommandContext) => CommandOutcome<Result>;
 
+/** A command that needs no context and has no result, such as one with which a controller records its progress. */
+export type Update = (state: State) => CommandOutcome<void>;
+
 /** Maximum length of an audit message, so that deploying a hundred services does not flood the audit log. */
 const MAX_AUDIT_MESSAGE_CHARS = 500;
 /** Maximum length of an audit subject. No valid name is longer, but a name from a URL may be. */
@@ -143,4 +146,26 @@ export function withAudit<Result>(
 /** Returns an outcome without changes. */
 export function unchanged<Result>(result: Result): CommandOutcome<Result> {
   return { changes: [], preconditions: [], events: [], audit: [], result };
+}
+
+/** Returns an outcome without preconditions. Changes to records that have an index need a `ChangeSet`. */
+export function outcomeOf<Result>(
+  result: Result,
+  changes: readonly Change[],
+  events: readonly EventDraft[] = [],
+): CommandOutcome<Result> {
+  return { ...unchanged(result), changes, events };
+}
+
+type EventSubject = Pick<EventDraft["subject"], "id" | "name">;
+
+/** Creates an event. Its type starts with the kind of its subject, as in "volume.removed". */
+export function eventOf(type: string, { id, name }: EventSubject, message: string): EventDraft {
+  return { type, subject: { kind: type.slice(0, type.indexOf(".")), id, name }, message };
+}
+
+/** Creates an event whose message follows from its type, like "service shop_web updated: image web:v1 → web:v2". */
+export function standardEvent(type: string, subject: EventSubject, detail = ""): EventDraft {
+  const [kind, verb] = type.replaceAll("_", " ").split(".");
+  return eventOf(type, subject, `${kind} ${subject.name} ${verb}${detail === "" ? "" : `: ${detail}`}`);
 }

@@ -4,7 +4,7 @@
 import type { ConfigRequest } from "../../contract/configs.ts";
 import { specOf } from "../facts/current-version.ts";
 import { StackScope } from "../grants/stack-scope.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { byName } from "../model/compare.ts";
 import { DavitError } from "../model/errors.ts";
@@ -17,7 +17,7 @@ import { ChangeSet, checkRecordVersion, type IfMatch } from "./change-set.ts";
 import { contentProblem } from "./checks/check-configs.ts";
 import { validateStackName } from "./checks/check-spec.ts";
 import { throwIfInvalid, validationError } from "./checks/validation-error.ts";
-import { type Command, type CommandContext, unchanged } from "./command.ts";
+import { type Command, type CommandContext, standardEvent, unchanged } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { updateServices } from "./update-services.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
@@ -141,16 +141,11 @@ function checkConfigLimits(state: State, { name, stack, data }: ConfigInput, oth
 /** Replaces all named configs of the cluster. */
 export function storeConfigs(state: State, changeSet: ChangeSet, configs: readonly NamedConfig[]): void {
   const namedConfigs = configs.toSorted(byName);
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), namedConfigs } });
+  changeSet.addChange(putCluster({ ...clusterOf(state), namedConfigs }));
 }
 
 export function addConfigEvent(changeSet: ChangeSet, { id, name, stack }: NamedConfig, verb: string): void {
-  changeSet.addEvent({
-    type: `config.${verb}`,
-    subject: { kind: "config", id, name },
-    ...(stack === undefined ? {} : { stack }),
-    message: `config ${name} ${verb}`,
-  });
+  changeSet.addEvent({ ...standardEvent(`config.${verb}`, { id, name }), ...(stack !== undefined && { stack }) });
 }
 
 /** A stack's config changes only that stack's services, because the caller may have no rights to others. */

@@ -6,7 +6,7 @@ import { dashboardOf, MAX_INVITATION_LIFETIME_S } from "../model/dashboard.ts";
 import { DavitError } from "../model/errors.ts";
 import type { UserToken } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { type Command, type CommandOutcome, unchanged } from "./command.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "./command.ts";
 import { isActiveToken, resolveToken } from "./tokens.ts";
 
 const DEFAULT_INVITATION_LIFETIME_S = 86_400;
@@ -36,12 +36,9 @@ export function createInvitation(
         hint: "run davit dashboard enable HOST first",
       });
     const expiresAtMs = Math.min(token.expiresAtMs, nowMs + lifetimeS * 1_000);
-    const subject = { kind: "token", id: token.id, name: token.name };
-    return {
-      ...storeToken({ ...token, invitation: { digest, expiresAtMs } }),
-      events: [{ type: "token.invited", subject, message: `invitation link created for token ${token.name}` }],
-      result: { token, host, expiresAtMs },
-    };
+    const event = eventOf("token.invited", token, `invitation link created for token ${token.name}`);
+    const record = { ...token, invitation: { digest, expiresAtMs } };
+    return outcomeOf({ token, host, expiresAtMs }, [{ op: "put", kind: "userToken", record }], [event]);
   };
 }
 
@@ -88,5 +85,5 @@ export function endSession(digest: string): Command<undefined> {
 }
 
 function storeToken(record: UserToken): CommandOutcome<undefined> {
-  return { ...unchanged(undefined), changes: [{ op: "put", kind: "userToken", record }] };
+  return outcomeOf(undefined, [{ op: "put", kind: "userToken", record }]);
 }

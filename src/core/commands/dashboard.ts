@@ -1,6 +1,6 @@
 // Defines the commands that enable and disable the dashboard, which the ingress proxy serves at a host name. Pure.
 
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { dashboardOf, dashboardRoute } from "../model/dashboard.ts";
 import { DavitError } from "../model/errors.ts";
@@ -10,9 +10,9 @@ import { type State, versionKey } from "../model/world.ts";
 import { validateCertificateReferences } from "./certificates.ts";
 import { ChangeSet } from "./change-set.ts";
 import { findDashboardConflicts } from "./checks/check-ingress.ts";
-import { type Command, unchanged } from "./command.ts";
+import { type Command, eventOf, unchanged } from "./command.ts";
 
-const EVENT_SUBJECT = { kind: "dashboard", id: "dashboard", name: "dashboard" };
+const EVENT_SUBJECT = { id: "dashboard", name: "dashboard" };
 
 /** Enables the dashboard or changes its settings. Throws `invalid_input` or `conflict`. */
 export function enableDashboard(settings: DashboardSettings): Command<undefined> {
@@ -21,14 +21,10 @@ export function enableDashboard(settings: DashboardSettings): Command<undefined>
     if (deepEqual(previous, settings)) return unchanged(undefined);
     checkSettings(state, settings);
     const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), dashboard: settings } });
+    changeSet.addChange(putCluster({ ...clusterOf(state), dashboard: settings }));
     // Browsers still send their cookies to the old host name, which a service may use later.
     if (previous?.host !== settings.host) endAllLogins(state, changeSet);
-    changeSet.addEvent({
-      type: "dashboard.enabled",
-      subject: EVENT_SUBJECT,
-      message: `dashboard enabled at ${settings.host}`,
-    });
+    changeSet.addEvent(eventOf("dashboard.enabled", EVENT_SUBJECT, `dashboard enabled at ${settings.host}`));
     return changeSet.finish(undefined);
   };
 }
@@ -39,13 +35,9 @@ export function disableDashboard(): Command<undefined> {
     const { dashboard, ...cluster } = clusterOf(state);
     if (dashboard === undefined) return unchanged(undefined);
     const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "cluster", record: cluster });
+    changeSet.addChange(putCluster(cluster));
     endAllLogins(state, changeSet);
-    changeSet.addEvent({
-      type: "dashboard.disabled",
-      subject: EVENT_SUBJECT,
-      message: `dashboard disabled at ${dashboard.host}`,
-    });
+    changeSet.addEvent(eventOf("dashboard.disabled", EVENT_SUBJECT, `dashboard disabled at ${dashboard.host}`));
     return changeSet.finish(undefined);
   };
 }

@@ -9,7 +9,7 @@ import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Mount } from "../model/mounts.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
-import type { Service, Volume } from "../model/records.ts";
+import type { Service } from "../model/records.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import { type State, volumeByName } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -39,7 +39,7 @@ export function deployOneService(
   return (state, context) => {
     const existing = target && findServiceForUpdate(state, "update", target);
     const stack = request.spec.stack ?? PLACEHOLDER_STACK_NAME;
-    const newVolumes = (request.volumes ?? []).filter(({ name }) => findVolume(state, name) === undefined);
+    const newVolumes = (request.volumes ?? []).filter(({ name }) => volumeByName(state, name) === undefined);
     const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec);
     // A client builds an update from the current specification, so only a new service is entirely the caller's own.
     if (existing === undefined) context.noteSupplied?.({ services: [request.spec], volumes: [] });
@@ -96,10 +96,6 @@ function checkIdentity(state: State, { name, stack }: ServiceSpec, existing: Ser
     });
 }
 
-function findVolume(state: State, name: string): Volume | undefined {
-  return volumeByName(state, name);
-}
-
 /** Throws unless the volume is new, or the existing one has the requested driver. */
 function checkVolume(state: State, service: ServiceSpec, volume: VolumeSpec): void {
   const { name, stack, driver, driverOpts, backup, copy, folder } = volume;
@@ -109,7 +105,7 @@ function checkVolume(state: State, service: ServiceSpec, volume: VolumeSpec): vo
       `cannot deploy ${service.name}: volume ${name} must be in the service's stack, without backups, copies or files`,
       { hint: "deploy a Compose file instead" },
     );
-  const existing = findVolume(state, name);
+  const existing = volumeByName(state, name);
   // Swarm lets stacks share a volume by its name. But a confined token may have taken the name before the stack came.
   const belongsToConfinedStack = existing?.external === false && confinedPatternsOf(state, existing.stack).length > 0;
   if (belongsToConfinedStack && stack !== undefined && isOwnedByOtherStack(existing, volume))

@@ -5,7 +5,7 @@ import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { EdgeSettings } from "../model/records.ts";
 import { ChangeSet } from "./change-set.ts";
-import type { Command } from "./command.ts";
+import { type Command, eventOf } from "./command.ts";
 
 export function requestEdgeUpgrade(id: NodeId): Command<undefined> {
   return (state, context) => {
@@ -30,7 +30,7 @@ function setUpgrade(id: NodeId, upgrade: EdgeSettings["upgrade"], text: string):
     const { upgrade: _previous, ...edge } = node.edge;
     changeSet.replace("node", node, { ...node, edge: { ...edge, ...(upgrade && { upgrade }) } });
     const { name } = node;
-    changeSet.addEvent({ type: "node.updated", subject: { kind: "node", id, name }, message: `node ${name} ${text}` });
+    changeSet.addEvent(eventOf("node.updated", { id, name }, `node ${name} ${text}`));
     return changeSet.finish(undefined);
   };
 }

@@ -3,7 +3,7 @@
 // commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
 
 import { currentVersion } from "../facts/current-version.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { isEdgeNode } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { isServerlessFunction } from "../model/function.ts";
@@ -11,9 +11,9 @@ import type { Service } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { type CommandOutcome, unchanged } from "./command.ts";
+import { type CommandOutcome, standardEvent, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
-import { serviceEvent, withoutLastChangeFields } from "./services.ts";
+import { addRestart } from "./services.ts";
 
 /**
  * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. The main site
@@ -35,7 +35,7 @@ function syncGroup(state: State, nowMs: number, isEdge: boolean): CommandOutcome
   const field = isEdge ? "edgeFunctionRuntimes" : "functionRuntimes";
   if (runtimes.length === 0 || deepEqual(runtimes, cluster[field])) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, [field]: runtimes } });
+  changeSet.addChange(putCluster({ ...cluster, [field]: runtimes }));
   if (runtimes.length > 1 || cluster[field] === undefined) return changeSet.finish(undefined);
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   const runningTasks = [...state.task.values()].filter(({ desired }) => desired === "running");
@@ -45,17 +45,10 @@ function syncGroup(state: State, nowMs: number, isEdge: boolean): CommandOutcome
     if (!isConcerned || !isRunningFunction(state, service)) continue;
     // Skip a service whose update is paused (after a failure, or by a user), because a restart would resume the update.
     if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
-      changeSet.addEvent(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
+      changeSet.addEvent(standardEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
       continue;
     }
-    const next = {
-      ...withoutLastChangeFields(service),
-      forceUpdateCount: service.forceUpdateCount + 1,
-      isRollback: false,
-      changeReason,
-      updatedAtMs: nowMs,
-    };
-    changeSet.addEvent(serviceEvent("service.restarted", changeSet.replace("service", service, next), changeReason));
+    addRestart(changeSet, service, changeReason, nowMs);
   }
   return changeSet.finish(undefined);
 }

@@ -12,9 +12,8 @@ import { clampToBounds, desiredReplicas, withoutIdleReplicas } from "../model/sc
 import type { ServiceMode } from "../model/service-spec.ts";
 import type { State, World } from "../model/world.ts";
 import type { ActivityFrame } from "../protocol/frames.ts";
-import { type CommandOutcome, unchanged } from "./command.ts";
+import { type CommandOutcome, standardEvent, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
-import { serviceEvent } from "./services.ts";
 
 /**
  * True if scaling to zero applies to the service and would stop tasks. A service is never scaled down during a rollout.
@@ -48,18 +47,15 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
       autoscale === undefined ? service.mode : { kind: "replicated", replicas: clampToBounds(autoscale, 0) };
     if (autoscale !== undefined && min > 0) {
       const reason = `replicas ${desiredReplicas(service)} → ${min}: no connections`;
-      const event = serviceEvent(
-        "service.autoscaled",
-        changeSet.replace("service", service, { ...rest, mode }),
-        reason,
-      );
+      changeSet.replace("service", service, { ...rest, mode });
+      const event = standardEvent("service.autoscaled", service, reason);
       changeSet.addEvent({ ...event, data: { from: desiredReplicas(service) ?? 0, to: min } });
       continue;
     }
     const isLight = scale?.sleep === "light";
     const next = changeSet.replace("service", service, { ...rest, mode, idleReplicas: isLight ? 1 : min });
     const tasks = isLight ? "one frozen task" : formatTaskCount(min);
-    changeSet.addEvent(serviceEvent("service.asleep", next, `no connections; ${tasks} until the next connection`));
+    changeSet.addEvent(standardEvent("service.asleep", next, `no connections; ${tasks} until the next connection`));
   }
   return changeSet.finish(undefined);
 }
@@ -72,13 +68,8 @@ export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: 
   if (sleepingServices.length === 0) return unchanged(undefined);
   const changeSet = new ChangeSet();
   for (const service of sleepingServices) {
-    changeSet.addEvent(
-      serviceEvent(
-        "service.woken",
-        changeSet.replace("service", service, withoutIdleReplicas(service)),
-        `connection on ${nodeName}`,
-      ),
-    );
+    changeSet.replace("service", service, withoutIdleReplicas(service));
+    changeSet.addEvent(standardEvent("service.woken", service, `connection on ${nodeName}`));
   }
   return changeSet.finish(undefined);
 }

@@ -22,7 +22,7 @@ import type { MissingImage, MissingItem } from "../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import { FOLDER_PLATFORM, initialFoldersOf, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import { type Command, type CommandOutcome, eventOf } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./checks/validation-error.ts";
 import { withMissingItemsResolved } from "./restore.ts";
@@ -277,5 +277,5 @@ function putImage(record: StoredImage): Change {
 }
 
 function imageEvent(type: string, { id, name, reference }: StoredImage, text: string): EventDraft {
-  return { type, subject: { kind: "image", id, name }, message: `image ${shortReference(reference)} ${text}` };
+  return eventOf(type, { id, name }, `image ${shortReference(reference)} ${text}`);
 }

@@ -1,7 +1,7 @@
 // Defines the commands that invite a device as an edge node, revoke that, and admit it. An invitation admits one device. That
 // device may repeat its join until the invitation expires. Pure.
 
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { gatewaysOf, MAIN_SITE } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
@@ -17,7 +17,7 @@ import type { Change, EdgeSettings, Node, SshAddress } from "../model/records.ts
 import { findCluster, type State } from "../model/world.ts";
 import { type AddedNode, addNode, checkNewNodeName, type HostData } from "./add-node.ts";
 import { ChangeSet } from "./change-set.ts";
-import type { Command } from "./command.ts";
+import { type Command, eventOf, outcomeOf } from "./command.ts";
 import { checkSiteName } from "./edge-settings.ts";
 
 export type InviteInput = Pick<NodeInvitation, "name" | "encryptedSecret" | "publicKey" | "invitedBy"> & {
@@ -54,14 +54,9 @@ export function inviteNode(input: InviteInput): Command<NodeInvitation> {
       });
     const nodeId = node?.id ?? newId<"node">();
     const invitation: NodeInvitation = { ...input, site, nodeId, expiresAtMs: nowMs + INVITATION_LIFETIME_MS };
-    const changeSet = new ChangeSet();
-    changeSet.addChange(putInvitations(state, [...others, invitation]));
-    changeSet.addEvent({
-      type: "node.invited",
-      subject: { kind: "node", id: nodeId, name },
-      message: `${name} was invited${node === undefined ? "" : " again"} to site ${site}`,
-    });
-    return changeSet.finish(invitation);
+    const message = `${name} was invited${node === undefined ? "" : " again"} to site ${site}`;
+    const event = eventOf("node.invited", { id: nodeId, name }, message);
+    return outcomeOf(invitation, [putInvitations(state, [...others, invitation])], [event]);
   };
 }
 
@@ -79,14 +74,9 @@ export function revokeInvitation(name: string): Command<void> {
       throw new DavitError("conflict", `${prefix}: a device has already used it, and no other device can`, {
         hint: `to shut that device out, run davit node rm --force ${state.node.get(nodeId)?.name ?? name}`,
       });
-    const changeSet = new ChangeSet();
-    for (const change of withdrawInvitationOf(state, nodeId)) changeSet.addChange(change);
-    changeSet.addEvent({
-      type: "node.invitation_revoked",
-      subject: { kind: "node", id: nodeId, name },
-      message: `the invitation of ${name} was revoked`,
-    });
-    return changeSet.finish(undefined);
+    const message = `the invitation of ${name} was revoked`;
+    const event = eventOf("node.invitation_revoked", { id: nodeId, name }, message);
+    return outcomeOf(undefined, withdrawInvitationOf(state, nodeId), [event]);
   };
 }
 
@@ -118,7 +108,7 @@ function checkEdgeNodesCanJoin(state: State, prefix: string): void {
 
 function putInvitations(state: State, invitations: readonly NodeInvitation[]): Change {
   const { invitations: _previous, ...cluster } = clusterOf(state);
-  return { op: "put", kind: "cluster", record: invitations.length === 0 ? cluster : { ...cluster, invitations } };
+  return putCluster(invitations.length === 0 ? cluster : { ...cluster, invitations });
 }
 
 /** Returns the change that withdraws a node's invitation, so that a removed device cannot join again with it. */
@@ -182,7 +172,7 @@ export function admitDevice(publicKey: string, device: Device): Command<AddedNod
       invitations: invitations.map((other) => (other === invitation ? { ...other, usedBy: keys } : other)),
     };
     const changes = outcome.changes.filter(({ kind }) => kind !== "cluster");
-    return { ...outcome, changes: [...changes, { op: "put", kind: "cluster", record }] };
+    return { ...outcome, changes: [...changes, putCluster(record)] };
   };
 }
 
@@ -215,11 +205,7 @@ function renewNode(node: Node, { keys, address }: Device, newSite: string | unde
     const status = state.nodeStatus.get(node.id);
     if (status !== undefined && status.meshKey !== meshKey)
       changeSet.addChange({ op: "put", kind: "nodeStatus", record: { ...status, meshKey } });
-    changeSet.addEvent({
-      type: "node.joined",
-      subject: { kind: "node", id: node.id, name: node.name },
-      message: `${node.name} joined again`,
-    });
+    changeSet.addEvent(eventOf("node.joined", node, `${node.name} joined again`));
     return changeSet.finish({ node: record, dataMessage: "" });
   };
 }

@@ -7,9 +7,9 @@ import type { Service } from "../model/records.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkRecordVersion, ChangeSet } from "./change-set.ts";
+import { checkRecordVersion, type Unindexed } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
-import { type ServiceRef, serviceEvent } from "./services.ts";
+import { replaceService, type ServiceRef } from "./services.ts";
 
 /** Finds a job by name, ID or ID prefix. Throws `not_found`, or `conflict` for a service that is not a job. */
 export function resolveJob(state: State, ref: string): Service {
@@ -42,14 +42,12 @@ export function runJob(input: ServiceRef): Command<Service> {
         },
       );
     const job = service.job ?? { suspended: false, requestedRunCount: 0 };
-    const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, {
+    const next: Unindexed<"service"> = {
       ...service,
       job: { ...job, requestedRunCount: job.requestedRunCount + 1 },
       updatedAtMs: nowMs,
-    });
-    changeSet.addEvent(serviceEvent("service.run_requested", next, ""));
-    return changeSet.finish(next);
+    };
+    return replaceService(service, next, "service.run_requested");
   };
 }
 
@@ -68,10 +66,8 @@ export function cancelJobRuns(input: ServiceRef & { readonly run?: number | unde
       });
     }
     const runsToCancel = activeRuns.filter((run) => selectedRuns.includes(run) || service.runsToCancel?.includes(run));
-    const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, { ...service, runsToCancel, updatedAtMs: nowMs });
-    changeSet.addEvent(serviceEvent("service.cancel_requested", next, `run ${selectedRuns.join(", ")}`));
-    return changeSet.finish(next);
+    const next: Unindexed<"service"> = { ...service, runsToCancel, updatedAtMs: nowMs };
+    return replaceService(service, next, "service.cancel_requested", `run ${selectedRuns.join(", ")}`);
   };
 }
 
@@ -81,14 +77,12 @@ export function setJobSuspended(input: ServiceRef & { readonly suspended: boolea
     const service = findJobForUpdate(state, input.suspended ? "suspend" : "resume", input);
     const job = service.job ?? { suspended: false, requestedRunCount: 0 };
     if (job.suspended === input.suspended) return unchanged(service);
-    const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, {
+    const next: Unindexed<"service"> = {
       ...service,
       job: { ...job, suspended: input.suspended },
       updatedAtMs: nowMs,
-    });
-    changeSet.addEvent(serviceEvent(input.suspended ? "service.suspended" : "service.resumed", next, ""));
-    return changeSet.finish(next);
+    };
+    return replaceService(service, next, input.suspended ? "service.suspended" : "service.resumed");
   };
 }
 

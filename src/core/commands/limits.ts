@@ -3,7 +3,7 @@
 // shrink. A scope is the name of a stack, or a pattern such as `shop-pr-*` that matches several stacks. Pure.
 
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { type MeasuredState, measureStacks, selectorOf, type StackSize, taskCountOf } from "../facts/stack-size.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { stateAfter } from "../model/draft-state.ts";
@@ -23,9 +23,8 @@ import type { Change } from "../model/records.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import { isStackPattern, matchesStack, STACK_NAME_RULE } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
-import { ChangeSet } from "./change-set.ts";
 import { MAX_REPLICAS } from "./checks/check-spec.ts";
-import { type Command, unchanged } from "./command.ts";
+import { type Command, eventOf, outcomeOf, unchanged } from "./command.ts";
 
 export function limitSettingsOf({ cluster }: Pick<State, "cluster">): readonly LimitSetting[] {
   const [record] = cluster.values();
@@ -129,17 +128,12 @@ export function setLimits(
     if (deepEqual(before, values)) return unchanged(undefined);
     const own = Object.keys(values).length === 0 ? [] : [{ ...(stack === undefined ? {} : { stack }), values }];
     const limits = [...settings.filter((setting) => setting.stack !== stack), ...own];
-    const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "cluster", record: limits.length === 0 ? cluster : { ...cluster, limits } });
     const changed = LIMIT_NAMES.filter((name) => before[name] !== values[name]).map(
       (name) => `${name} ${formatAmount(name, limitOf(limits, name, stack, hasConfinedWriter(state, stack)))}`,
     );
-    changeSet.addEvent({
-      type: "cluster.limits_changed",
-      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
-      message: `limits of ${stack === undefined ? "all stacks" : describeScope(stack)} changed: ${changed.join(", ")}`,
-    });
-    return changeSet.finish(undefined);
+    const message = `limits of ${stack === undefined ? "all stacks" : describeScope(stack)} changed: ${changed.join(", ")}`;
+    const event = eventOf("cluster.limits_changed", cluster, message);
+    return outcomeOf(undefined, [putCluster(limits.length === 0 ? cluster : { ...cluster, limits })], [event]);
   };
 }
 

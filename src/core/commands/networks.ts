@@ -9,7 +9,7 @@ import { ChangeSet } from "./change-set.ts";
 import { validateStackName } from "./checks/check-spec.ts";
 import { validateNetworkNames } from "./checks/check-texts.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
-import type { Command } from "./command.ts";
+import { type Command, standardEvent } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
 
 /**
@@ -43,12 +43,10 @@ export function createNetwork(request: NetworkRequest): Command<Network> {
       });
     const changeSet = new ChangeSet();
     const id = existing?.id ?? context.newId<"network">();
-    const record = { ...spec, id, createdAtMs: existing?.createdAtMs ?? context.nowMs };
-    if (existing === undefined) changeSet.create("network", record);
-    else changeSet.replace("network", existing, record);
-    const subject = { kind: "network", id, name };
-    changeSet.addEvent({ type: "network.created", subject, message: `network ${name} created` });
-    return changeSet.finish({ ...record, index: (existing?.index ?? 0) + 1 });
+    const createdAtMs = existing?.createdAtMs ?? context.nowMs;
+    const record = changeSet.replace("network", existing, { ...spec, id, createdAtMs });
+    changeSet.addEvent(standardEvent("network.created", record));
+    return changeSet.finish(record);
   };
 }
 
@@ -56,7 +54,7 @@ export function createNetwork(request: NetworkRequest): Command<Network> {
 export function removeNetwork(ref: string): Command<undefined> {
   return (state, { isConfined }) => {
     const network = findByNameOrId("network", state.network.values(), ref);
-    const { id, name } = network;
+    const { name } = network;
     const members = [...state.service.values()]
       .filter((service) => specOf(state, service).template.networks.some((one) => one.network === name))
       .map((service) => (isConfined === true && service.stack !== network.stack ? undefined : service.name));
@@ -75,8 +73,7 @@ export function removeNetwork(ref: string): Command<undefined> {
       );
     const changeSet = new ChangeSet();
     changeSet.remove("network", network);
-    const subject = { kind: "network", id, name };
-    changeSet.addEvent({ type: "network.removed", subject, message: `network ${name} removed` });
+    changeSet.addEvent(standardEvent("network.removed", network));
     return changeSet.finish(undefined);
   };
 }

@@ -1,7 +1,7 @@
 // Defines the commands for nodes: update settings, confirm a node as dead, and remove it. A node that was confirmed
 // dead gets no tasks until it is activated, because its tasks were replaced elsewhere. Pure.
 
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { siteOf } from "../facts/sites.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -14,9 +14,9 @@ import {
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
-import { applyChanges, copyState, findCluster, type State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { requiresManager } from "../facts/constraint.ts";
-import { type Command, type CommandOutcome, unchanged } from "./command.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
 import { awaitRemovedHost, withHostConfirmedDead } from "./volumes/awaited-hosts.ts";
@@ -26,6 +26,7 @@ import { deepEqual } from "../model/canonical.ts";
 import { patchMap } from "./services.ts";
 import { removeNodeFromDeletion } from "./volumes/volume-deletions.ts";
 import { withdrawInvitationOf } from "./invitations.ts";
+import { stateAfter } from "../model/draft-state.ts";
 
 /** Matches a valid node name. Names are restricted because they appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
@@ -84,7 +85,7 @@ export function updateNode(input: {
     checkMeshHost(state, node, next);
     const changeSet = new ChangeSet();
     const record = changeSet.replace("node", node, next);
-    changeSet.addEvent(nodeEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
+    changeSet.addEvent(standardEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
     if (patch.role === "manager") unmarkDefaultManager(changeSet, state, node.id);
     return changeSet.finish(record);
   };
@@ -120,7 +121,7 @@ export function chooseDefaultManager(state: State, coordinatorNodeId: string | u
   if (chosen === undefined) return changeSet.finish(undefined);
   const record = changeSet.replace("node", chosen, { ...chosen, defaultManager: isNeeded ? "fixed" : "provisional" });
   if (isNeeded)
-    changeSet.addEvent(nodeEvent("node.updated", record, "it meets node.role == manager until a node is promoted"));
+    changeSet.addEvent(standardEvent("node.updated", record, "it meets node.role == manager until a node is promoted"));
   return changeSet.finish(undefined);
 }
 
@@ -173,10 +174,10 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
         ...withHostConfirmedDead(cluster, node.name),
         ...(wasDeadInBackup && { deadInBackupNodeIds: others }),
       };
-      if (!deepEqual(next, cluster)) changeSet.addChange({ op: "put", kind: "cluster", record: next });
+      if (!deepEqual(next, cluster)) changeSet.addChange(putCluster(next));
     }
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
-    changeSet.addEvent(nodeEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
+    changeSet.addEvent(standardEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
     return changeSet.finish(record);
   };
 }
@@ -192,14 +193,9 @@ export function confirmUnknownHostDead(name: string): Command<void> {
     const { unreportedHosts: hosts = [] } = cluster;
     const dead = hosts.find((host) => host.name === name);
     if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
-    const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "cluster", record: withHostConfirmedDead(cluster, name) });
-    changeSet.addEvent({
-      type: "node.confirmed_dead",
-      subject: { kind: "node", id: name, name },
-      message: `host ${name} confirmed dead: volumes no longer wait for it`,
-    });
-    return changeSet.finish(undefined);
+    const message = `host ${name} confirmed dead: volumes no longer wait for it`;
+    const event = eventOf("node.confirmed_dead", { id: name, name }, message);
+    return outcomeOf(undefined, [putCluster(withHostConfirmedDead(cluster, name))], [event]);
   };
 }
 
@@ -220,13 +216,12 @@ export function removeNode(
     const remainingVolumes = volumesOnlyOn(state, node.id).filter(
       ({ name, external }) => external || !removal.deletedVolumeNames.has(name),
     );
-    for (const change of nodeRemovalChanges(state, node, removal, nowMs)) changeSet.addChange(change);
+    changeSet.addChanges(nodeRemovalChanges(state, node, removal, nowMs));
     // Both change the cluster's record, so the second must start from the result of the first.
-    const [waiting, next] = [awaitRemovedHost(state, node), copyState(state)];
-    applyChanges(next, waiting);
-    for (const change of [...waiting, ...withdrawInvitationOf(next, node.id)]) changeSet.addChange(change);
+    const waiting = awaitRemovedHost(state, node);
+    changeSet.addChanges([...waiting, ...withdrawInvitationOf(stateAfter(state, waiting), node.id)]);
     const names = remainingVolumes.map(({ name }) => name).join(", ");
-    changeSet.addEvent(nodeEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
+    changeSet.addEvent(standardEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
     return changeSet.finish({ node, remainingVolumes });
   };
 }
@@ -244,13 +239,10 @@ export function cancelHostCleanup(ref: string): Command<RemovedNode> {
     if (removedNode.cleanup === undefined && deletions.length === 0) return unchanged(removedNode);
     const { cleanup: _cleanup, ...rest } = removedNode;
     const changeSet = new ChangeSet();
-    for (const change of deletions) changeSet.addChange(change);
+    changeSet.addChanges(deletions);
     changeSet.addChange({ op: "put", kind: "removedNode", record: rest });
-    changeSet.addEvent({
-      type: "node.cleanup_given_up",
-      subject: { kind: "node", id: removedNode.id, name: removedNode.name },
-      message: `the host of removed node ${removedNode.name} will not be cleaned, as requested`,
-    });
+    const message = `the host of removed node ${removedNode.name} will not be cleaned, as requested`;
+    changeSet.addEvent(eventOf("node.cleanup_given_up", removedNode, message));
     return changeSet.finish(rest);
   };
 }
@@ -351,21 +343,4 @@ function describeNodeChange(before: Node, after: Node, nowMs: number): string {
       : "",
   ];
   return descriptions.filter((text) => text !== "").join(", ");
-}
-
-function nodeEvent(
-  type: string,
-  node: Node,
-  detail: string,
-): {
-  readonly type: string;
-  readonly subject: { readonly kind: "node"; readonly id: string; readonly name: string };
-  readonly message: string;
-} {
-  const verb = type.slice(type.indexOf(".") + 1).replaceAll("_", " ");
-  return {
-    type,
-    subject: { kind: "node", id: node.id, name: node.name },
-    message: `node ${node.name} ${verb}${detail === "" ? "" : `: ${detail}`}`,
-  };
 }

@@ -2,12 +2,11 @@
 // The address arrives encrypted, so its plain text never appears in the state, an event or the audit log. A user may
 // type the address in place of the channel's name, so errors never repeat an invalid name. Pure.
 
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NotificationChannel } from "../model/notification-channel.ts";
 import type { State } from "../model/world.ts";
-import { ChangeSet } from "./change-set.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf } from "./command.ts";
 
 const NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,31}$/;
 /** Every message goes to every channel, so a cluster has no use for more. */
@@ -70,12 +69,7 @@ function saveChannels(
   change: "added" | "replaced" | "removed",
 ): CommandOutcome<NotificationChannel> {
   const { id, name, kind } = changedChannel;
-  const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), notificationChannels: channels } });
-  changeSet.addEvent({
-    type: `channel.${change}`,
-    subject: { kind: "channel", id, name },
-    message: `notification channel ${name} (${kind}) was ${change}`,
-  });
-  return changeSet.finish(changedChannel);
+  const message = `notification channel ${name} (${kind}) was ${change}`;
+  const event = eventOf(`channel.${change}`, { id, name }, message);
+  return outcomeOf(changedChannel, [putCluster({ ...clusterOf(state), notificationChannels: channels })], [event]);
 }

@@ -14,9 +14,8 @@ import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { IncomingSecret } from "./checks/check-secrets.ts";
 import { checkService } from "./checks/check-spec.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import { type Command, type CommandOutcome, standardEvent } from "./command.ts";
 import { resolveService } from "./resolve.ts";
-import { serviceEvent } from "./services.ts";
 import { prepareOneOff } from "./stacks/deploy-stack.ts";
 import { versionRecord } from "./versions.ts";
 import { programOf } from "../model/program-name.ts";
@@ -118,7 +117,7 @@ function copyService(
     const program =
       programOf(options.entrypoint ?? options.command ?? []) ??
       (options.command ? "a command" : "the service's command");
-    changeSet.addEvent(serviceEvent("service.created", record, `runs ${program} once`));
+    changeSet.addEvent(standardEvent("service.created", record, `runs ${program} once`));
     return changeSet.finish({ ...record, index: 1 });
   };
 }
@@ -198,7 +197,7 @@ export function removeOneOffs(state: State, ids: readonly string[]): CommandOutc
   const changeSet = new ChangeSet();
   for (const service of ids.flatMap((id) => state.service.get(id) ?? [])) {
     changeSet.remove("service", service);
-    changeSet.addEvent(serviceEvent("service.removed", service, "its command has ended"));
+    changeSet.addEvent(standardEvent("service.removed", service, "its command has ended"));
   }
   return changeSet.finish(undefined);
 }

@@ -9,9 +9,8 @@ import type { Service } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 import { planRebalance, type RebalancePlan } from "../place/rebalance.ts";
 import { taskName } from "../facts/tasks.ts";
-import { type Command, type CommandOutcome, unchanged } from "./command.ts";
+import { type Command, type CommandOutcome, standardEvent, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
-import { serviceEvent } from "./services.ts";
 
 /** `stays` lists the services whose tasks are not moved, each with the reason. */
 export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;
@@ -100,5 +99,5 @@ function saveMoves(
   const moves = views.map(({ taskId, nodeId }): Move => ({ taskId: asId(taskId), nodeId: asId(nodeId), ...options }));
   const next = changeSet.replace("service", service, { ...service, moves });
   const summary = views.map(({ task, from, to }) => `${task} from ${from} to ${to}`).join(", ");
-  changeSet.addEvent(serviceEvent("service.rebalancing", next, `${messagePrefix}${summary}`));
+  changeSet.addEvent(standardEvent("service.rebalancing", next, `${messagePrefix}${summary}`));
 }

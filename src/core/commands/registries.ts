@@ -6,7 +6,7 @@ import type { RegistryLogin } from "../model/registry-login.ts";
 import { registryKey } from "../model/registry-key.ts";
 import type { State } from "../model/world.ts";
 import type { LoginCheck } from "../protocol/image-calls.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import { type Command, type CommandOutcome, eventOf } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 
 /** A registry host as it appears in image names, with an optional port. */
@@ -35,15 +35,9 @@ export function putRegistryLogin(input: {
     const id = parseRegistryHost(input.host);
     const changeSet = new ChangeSet();
     const { username, sealedPassword } = input;
-    const existing = state.registryLogin.get(id);
-    if (existing === undefined) changeSet.create("registryLogin", { id, username, sealedPassword });
-    else changeSet.replace("registryLogin", existing, { id, username, sealedPassword });
-    changeSet.addEvent({
-      type: "registry.login",
-      subject: { kind: "registry", id, name: id },
-      message: `login to ${id} as ${username}`,
-    });
-    return changeSet.finish({ id, username, sealedPassword, index: (existing?.index ?? 0) + 1 });
+    const record = changeSet.replace("registryLogin", state.registryLogin.get(id), { id, username, sealedPassword });
+    changeSet.addEvent(eventOf("registry.login", { id, name: id }, `login to ${id} as ${username}`));
+    return changeSet.finish(record);
   };
 }
 
@@ -71,11 +65,7 @@ export function removeRegistryLogin(host: string): Command<RegistryLogin> {
       });
     const changeSet = new ChangeSet();
     changeSet.remove("registryLogin", existing);
-    changeSet.addEvent({
-      type: "registry.logout",
-      subject: { kind: "registry", id, name: id },
-      message: `login to ${id} removed`,
-    });
+    changeSet.addEvent(eventOf("registry.logout", { id, name: id }, `login to ${id} removed`));
     return changeSet.finish(existing);
   };
 }

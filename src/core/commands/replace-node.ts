@@ -13,7 +13,7 @@ import { applyChanges, copyState, type State } from "../model/world.ts";
 import { meetsConstraint } from "../facts/constraint.ts";
 import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
 import { saveFolderPins } from "../plan/folder-pins.ts";
-import { type Command, type CommandOutcome, unchanged } from "./command.ts";
+import { type Command, type CommandOutcome, outcomeOf, unchanged } from "./command.ts";
 import { confirmDead, removeNode } from "./nodes.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { recordLostStandby } from "./standby-protection.ts";
@@ -41,7 +41,7 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
     const pins = folderPinsOf(state)
       .filter(({ nodeId }) => nodeId === oldId)
       .map((pin) => ({ ...pin, nodeId: node.id, nodeName: node.name, hostKey: node.hostKey }));
-    if (pins.length > 0) run(() => ({ ...unchanged(undefined), changes: saveFolderPins(state, pins) }));
+    if (pins.length > 0) run(() => outcomeOf(undefined, saveFolderPins(state, pins)));
     const { lostStandby } = clusterOf(state);
     if (lostStandby?.nodeId === oldId)
       run(() => recordLostStandby(state, { ...lostStandby, nodeId: node.id, isReplaced: true }));
@@ -64,7 +64,7 @@ function recordDataAsLost(state: State, id: NodeId): CommandOutcome<void> {
   const removed = state.removedNode.get(id);
   if (removed === undefined) return unchanged(undefined);
   const record = { ...removed, hasRejoinedWithoutData: true as const };
-  return { ...unchanged(undefined), changes: [{ op: "put", kind: "removedNode", record }] };
+  return outcomeOf(undefined, [{ op: "put", kind: "removedNode", record }]);
 }
 
 /** Public addresses and devices belong to a machine, so a host at another address does not get those. */

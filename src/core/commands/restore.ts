@@ -2,13 +2,12 @@
 // push or a new secret value removes the matching entry, and the user can dismiss the rest. Pure.
 
 import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
-import { clusterAfter, clusterOf } from "../facts/nodes.ts";
+import { clusterAfter, clusterOf, putCluster } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Volume } from "../model/records.ts";
 import type { MissingItem } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
-import { ChangeSet } from "./change-set.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import { type Command, type CommandOutcome, outcomeOf, unchanged } from "./command.ts";
 import { mountsVolume } from "../facts/volume-users.ts";
 
 /** Adds to a command's outcome the removal of the entries that the command resolves. */
@@ -21,7 +20,7 @@ export function withMissingItemsResolved<Result>(
   const cluster = clusterAfter(state, outcome.changes);
   if (cluster.restore === undefined) return outcome;
   const restore = { ...cluster.restore, missing: cluster.restore.missing.filter((item) => !isResolved(item)) };
-  return { ...outcome, changes: [...outcome.changes, { op: "put", kind: "cluster", record: { ...cluster, restore } }] };
+  return { ...outcome, changes: [...outcome.changes, putCluster({ ...cluster, restore })] };
 }
 
 /**
@@ -30,18 +29,16 @@ export function withMissingItemsResolved<Result>(
  */
 export function recordReplacedCoordinator(state: State, nodeName: string): CommandOutcome<undefined> {
   const cluster = clusterOf(state);
-  const changeSet = new ChangeSet();
-  if (cluster.restore?.replacedCoordinator === nodeName) return changeSet.finish(undefined);
+  if (cluster.restore?.replacedCoordinator === nodeName) return unchanged(undefined);
   // The user may have dismissed the takeover's warnings before the replaced coordinator's machine came back.
   const earlier = cluster.restore ?? { isTakeover: true, missing: [], uncheckedServices: [], uncheckedNodes: [] };
   const restore = { ...earlier, replacedCoordinator: nodeName };
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, restore } });
-  changeSet.addEvent({
+  const event = {
     type: "coordinator.replaced",
     subject: { kind: "cluster", id: cluster.id, name: cluster.name },
     message: `the coordinator on ${nodeName} had been working alone, and the changes that it accepted in that time are lost`,
-  });
-  return changeSet.finish(undefined);
+  };
+  return outcomeOf(undefined, [putCluster({ ...cluster, restore })], [event]);
 }
 
 /** Deletes the record of the last restore, and returns the entries that were not resolved. Throws `not_found`. */
@@ -52,18 +49,16 @@ export function dismissRestoreWarnings(): Command<readonly MissingItem[]> {
       throw new DavitError("not_found", "there are no warnings of a restore to dismiss", {
         hint: "list the cluster's problems: davit status",
       });
-    const changeSet = new ChangeSet();
     const possiblyUsedVolumeIds = [...state.volume.values()]
       .filter((volume) => cluster.possiblyUsedVolumeIds?.includes(volume.id) === true || mayHaveLostUser(state, volume))
       .map(({ id }) => id);
     const record = { ...cluster, ...(possiblyUsedVolumeIds.length > 0 && { possiblyUsedVolumeIds }) };
-    changeSet.addChange({ op: "put", kind: "cluster", record });
-    changeSet.addEvent({
+    const event = {
       type: "coordinator.restore_dismissed",
       subject: { kind: "cluster", id: cluster.id, name: cluster.name },
       message: "the warnings of the last restore were dismissed",
-    });
-    return changeSet.finish(restore.missing);
+    };
+    return outcomeOf(restore.missing, [putCluster(record)], [event]);
   };
 }
 

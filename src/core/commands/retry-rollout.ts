@@ -10,6 +10,7 @@ import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { DeployStepView } from "../../contract/stacks.ts";
 import type { ChangeSet } from "./change-set.ts";
+import { standardEvent } from "./command.ts";
 
 /**
  * Resumes a failed rollout whose target is the service's current version. Returns the updated service and the failure
@@ -38,11 +39,7 @@ export function retryFailedRollout(
     rolloutRequest: request,
     updatedAtMs: nowMs,
   });
-  changeSet.addEvent({
-    type: "service.rollout_resumed",
-    subject: { kind: "service", id: service.id, name: service.name },
-    message: `service ${service.name} rollout resumed: it was deployed again`,
-  });
+  changeSet.addEvent(standardEvent("service.rollout_resumed", service, "it was deployed again"));
   return { updatedService, failure: rollout.message };
 }
 

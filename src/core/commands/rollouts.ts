@@ -9,9 +9,9 @@ import type { Rollout, RolloutRequest } from "../model/rollout.ts";
 import type { State } from "../model/world.ts";
 import { isPausable } from "../plan/rollout/start-and-pause.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkRecordVersion, ChangeSet } from "./change-set.ts";
+import { checkRecordVersion, type Unindexed } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
-import { revertToVersion, serviceEvent, type ServiceRef } from "./services.ts";
+import { replaceService, revertToVersion, type ServiceRef } from "./services.ts";
 
 /**
  * Pauses a rollout. Task updates that have started will finish, but no new ones start. Throws `conflict` if there is
@@ -153,10 +153,8 @@ function saveRolloutRequest(
   nowMs: number,
 ): ReturnType<Command<Service>> {
   const request = { ...(service.rolloutRequest ?? { paused: false, promotions: 0, resumes: 0 }), ...update };
-  const changeSet = new ChangeSet();
-  const next = changeSet.replace("service", service, { ...service, rolloutRequest: request, updatedAtMs: nowMs });
-  changeSet.addEvent(serviceEvent(eventType, next, ""));
-  return changeSet.finish(next);
+  const next: Unindexed<"service"> = { ...service, rolloutRequest: request, updatedAtMs: nowMs };
+  return replaceService(service, next, eventType);
 }
 
 function nothingToDoError(verb: string, service: Service, rollout: Rollout): DavitError {

@@ -16,7 +16,7 @@ import {
   validateSecretName,
   validateSecretVariables,
 } from "./checks/check-secrets.ts";
-import { type Command, type CommandContext, unchanged } from "./command.ts";
+import { type Command, type CommandContext, standardEvent, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
@@ -137,11 +137,7 @@ export function removeSecret(ref: string): Command<Secret> {
     const uses = state.serviceVersion.values().flatMap(({ spec }) => secretUses(spec.template.container));
     for (const id of new Set(uses.filter((use) => use.secret === secret.name).map(({ value = "" }) => value)))
       if (state.secretValue.has(id)) changeSet.addChange({ op: "delete", kind: "secretValue", id });
-    changeSet.addEvent({
-      type: "secret.removed",
-      subject: { kind: "secret", id: secret.id, name: secret.name },
-      message: `secret ${secret.name} removed`,
-    });
+    changeSet.addEvent(standardEvent("secret.removed", secret));
     return changeSet.finish(secret);
   };
 }

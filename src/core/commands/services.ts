@@ -22,7 +22,7 @@ import { findDashboardConflicts } from "./checks/check-ingress.ts";
 import { checkHasOwnReplicas, validateMainServices } from "./checks/check-sidecars.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { definitePortConflict, checkReplicas, checkService } from "./checks/check-spec.ts";
-import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
+import { type Command, type CommandContext, type CommandOutcome, standardEvent, unchanged } from "./command.ts";
 import { describeModeChange, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { describeDigestChange, nextImageDigest, nextTemplateHash } from "./image-digests.ts";
@@ -73,14 +73,12 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
     if (service.mode.replicas === input.replicas && service.idleReplicas === undefined && service.stopped !== true)
       return unchanged(service);
     const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;
-    const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, {
+    const next: Unindexed<"service"> = {
       ...withoutStoppedFlag(withoutIdleReplicas(service)),
       mode: { kind: "replicated", replicas: input.replicas },
       updatedAtMs: nowMs,
-    });
-    changeSet.addEvent(serviceEvent("service.scaled", next, change));
-    return changeSet.finish(next);
+    };
+    return replaceService(service, next, "service.scaled", change);
   };
 }
 
@@ -123,7 +121,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
       { createsVersion: needsNewVersion, force: patch.force === true, reason: joinDifferences(differences) },
       context,
     );
-    changeSet.addEvent(serviceEvent("service.updated", next, joinDifferences(differences)));
+    changeSet.addEvent(standardEvent("service.updated", next, joinDifferences(differences)));
     const templateHash = nextTemplateHash(current, spec, imageDigest, context);
     if (patch.force === true || templateHash !== current.templateHash)
       restartDependents(state, changeSet, [next], context);
@@ -149,7 +147,7 @@ export function restartService(input: ServiceRef): Command<Service> {
     const reason = joinDifferences(["restarted by request", ...describeDigestChange(current, { spec, imageDigest })]);
     const change = { createsVersion: imageDigest !== current.imageDigest, force: true, reason };
     const next = applySpec(state, changeSet, withoutStoppedFlag(service), spec, change, context);
-    changeSet.addEvent(serviceEvent("service.restarted", next, "its tasks are replaced as in an update"));
+    changeSet.addEvent(standardEvent("service.restarted", next, "its tasks are replaced as in an update"));
     restartDependents(state, changeSet, [next], context);
     return changeSet.finish(next);
   };
@@ -236,7 +234,7 @@ export function applyRollback(
     changeReason: `rolled back by request: ${change}`,
     updatedAtMs: context.nowMs,
   });
-  changeSet.addEvent(serviceEvent("service.rolled_back", next, change));
+  changeSet.addEvent(standardEvent("service.rolled_back", next, change));
   return next;
 }
 
@@ -287,9 +285,21 @@ export function removeService(input: ServiceRef): Command<Service> {
     const changeSet = new ChangeSet();
     changeSet.remove("service", service);
     releaseAddress(changeSet, service);
-    changeSet.addEvent(serviceEvent("service.removed", service, "its tasks stop"));
+    changeSet.addEvent(standardEvent("service.removed", service, "its tasks stop"));
     return changeSet.finish(service);
   };
+}
+
+/** Returns the outcome of a command that changes only the service's record. */
+export function replaceService(
+  service: Service,
+  next: Unindexed<"service">,
+  eventType: string,
+  detail = "",
+): CommandOutcome<Service> {
+  const changeSet = new ChangeSet();
+  changeSet.addEvent(standardEvent(eventType, next, detail));
+  return changeSet.finish(changeSet.replace("service", service, next));
 }
 
 export function findServiceForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
@@ -322,18 +332,20 @@ export function restartDependents(
     if (hasCompleted && changedDependencies.every(({ isRollback }) => isRollback)) continue;
     const dependencyNames = changedDependencies.flatMap(({ name, stack }) => (stack === service.stack ? name : []));
     const changeReason = `restarted with ${dependencyNames.join(", ")}, which it depends on`;
-    const { forceUpdateCount } = service;
-    const restartedService = {
-      ...withoutLastChangeFields(service),
-      forceUpdateCount: forceUpdateCount + 1,
-      isRollback: false,
-      changeReason,
-      updatedAtMs: nowMs,
-    };
-    changeSet.addEvent(
-      serviceEvent("service.restarted", changeSet.replace("service", service, restartedService), changeReason),
-    );
+    addRestart(changeSet, service, changeReason, nowMs);
   }
+}
+
+/** Replaces the service's tasks by incrementing its `forceUpdateCount` counter. */
+export function addRestart(changeSet: ChangeSet, service: Service, changeReason: string, nowMs: number): void {
+  changeSet.replace("service", service, {
+    ...withoutLastChangeFields(service),
+    forceUpdateCount: service.forceUpdateCount + 1,
+    isRollback: false,
+    changeReason,
+    updatedAtMs: nowMs,
+  });
+  changeSet.addEvent(standardEvent("service.restarted", service, changeReason));
 }
 
 /** Applies a specification to a service. */
@@ -374,24 +386,6 @@ export function applySpec(
       }
     : {};
   return changeSet.replace("service", service, { ...next, ...rolloutFields, ...force, ...version });
-}
-
-/** Creates an event with a message like "service shop_web updated: image web:v1 → web:v2". */
-export function serviceEvent(
-  type: string,
-  service: { readonly id: string; readonly name: string },
-  detail: string,
-): {
-  readonly type: string;
-  readonly subject: { readonly kind: "service"; readonly id: string; readonly name: string };
-  readonly message: string;
-} {
-  const verb = type.slice(type.indexOf(".") + 1).replaceAll("_", " ");
-  return {
-    type,
-    subject: { kind: "service", id: service.id, name: service.name },
-    message: `service ${service.name} ${verb}${detail === "" ? "" : `: ${detail}`}`,
-  };
 }
 
 /** Throws `conflict` if the service shares a published port with another one, and one of them runs on every node. */

@@ -6,8 +6,7 @@ import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
-import type { CommandOutcome } from "./command.ts";
-import { serviceEvent } from "./services.ts";
+import { type CommandOutcome, standardEvent } from "./command.ts";
 
 export function scaleSidecars(state: State, nowMs: number): CommandOutcome<void> {
   const changeSet = new ChangeSet();
@@ -23,7 +22,7 @@ export function scaleSidecars(state: State, nowMs: number): CommandOutcome<void>
         updatedAtMs: nowMs,
       });
       changeSet.addEvent(
-        serviceEvent("service.scaled", next, `replicas ${service.mode.replicas} → ${replicas}, as ${main.name}`),
+        standardEvent("service.scaled", next, `replicas ${service.mode.replicas} → ${replicas}, as ${main.name}`),
       );
     }
   }

@@ -2,22 +2,21 @@
 // Only a missing machine can be accepted. A standby that does not work must be repaired or removed. Pure.
 
 import type { StandbyView } from "../../contract/standby.ts";
-import { clusterOf } from "../facts/nodes.ts";
+import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Cluster, LostStandby } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { lacksNodesForWitness } from "../pair/status.ts";
-import { ChangeSet } from "./change-set.ts";
-import { type Command, type CommandOutcome, unchanged } from "./command.ts";
+import { type Command, type CommandOutcome, outcomeOf, unchanged } from "./command.ts";
 
 /** Ends the warning of a missing standby or a missing third node. Throws `conflict` if the standby has a fault. */
 export function acceptMissingProtection({ state: pairState, problem }: StandbyView): Command<void> {
   return (state) => {
     if (pairState === "none") return recordLostStandby(state, undefined);
     if (lacksNodesForWitness(problem, mainSiteNodes(state).length))
-      return putCluster(state, { ...clusterOf(state), acceptsMissingWitness: true });
+      return saveCluster(state, { ...clusterOf(state), acceptsMissingWitness: true });
     if (problem === undefined) throw new DavitError("conflict", "nothing to accept: the standby can take over");
     throw new DavitError("conflict", `only a missing standby or third node can be accepted, but ${problem.message}`, {
       hint: "davit status shows how to repair that",
@@ -28,12 +27,10 @@ export function acceptMissingProtection({ state: pairState, problem }: StandbyVi
 /** Records that the standby is removed because it has failed, or with undefined, that no standby is missing. */
 export function recordLostStandby(state: State, lostStandby: LostStandby | undefined): CommandOutcome<void> {
   const { lostStandby: _previous, ...cluster } = clusterOf(state);
-  return putCluster(state, { ...cluster, ...(lostStandby && { lostStandby }) });
+  return saveCluster(state, { ...cluster, ...(lostStandby && { lostStandby }) });
 }
 
-function putCluster(state: State, record: Cluster): CommandOutcome<void> {
+function saveCluster(state: State, record: Cluster): CommandOutcome<void> {
   if (deepEqual(record, clusterOf(state))) return unchanged(undefined);
-  const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "cluster", record });
-  return changeSet.finish(undefined);
+  return outcomeOf(undefined, [putCluster(record)]);
 }

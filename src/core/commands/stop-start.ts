@@ -3,24 +3,18 @@
 
 import type { Service } from "../model/records.ts";
 import { withoutIdleReplicas } from "../model/scale.ts";
-import { ChangeSet } from "./change-set.ts";
+import type { Unindexed } from "./change-set.ts";
 import { type Command, unchanged } from "./command.ts";
-import { findServiceForUpdate, type ServiceRef, serviceEvent, withoutStoppedFlag } from "./services.ts";
+import { findServiceForUpdate, replaceService, type ServiceRef, withoutStoppedFlag } from "./services.ts";
 
 /** Stops all tasks of a service, and cancels the active runs of a job. */
 export function stopService(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "stop", input);
     if (service.stopped === true) return unchanged(service);
-    const changeSet = new ChangeSet();
     const { scalingObstacle: _obstacle, ...rest } = withoutIdleReplicas(service);
-    const next = changeSet.replace("service", service, {
-      ...rest,
-      stopped: true,
-      updatedAtMs: nowMs,
-    });
-    changeSet.addEvent(serviceEvent("service.stopped", next, ""));
-    return changeSet.finish(next);
+    const next: Unindexed<"service"> = { ...rest, stopped: true, updatedAtMs: nowMs };
+    return replaceService(service, next, "service.stopped");
   };
 }
 
@@ -32,12 +26,7 @@ export function startService(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "start", input);
     if (service.stopped !== true && service.idleReplicas === undefined) return unchanged(service);
-    const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, {
-      ...withoutStoppedFlag(withoutIdleReplicas(service)),
-      updatedAtMs: nowMs,
-    });
-    changeSet.addEvent(serviceEvent("service.started", next, ""));
-    return changeSet.finish(next);
+    const next: Unindexed<"service"> = { ...withoutStoppedFlag(withoutIdleReplicas(service)), updatedAtMs: nowMs };
+    return replaceService(service, next, "service.started");
   };
 }

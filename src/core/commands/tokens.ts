@@ -6,7 +6,7 @@ import { DavitError } from "../model/errors.ts";
 import type { UserToken } from "../model/records.ts";
 import { isStackPattern, STACK_NAME_RULE } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
-import { type Command, unchanged } from "./command.ts";
+import { type Command, eventOf, standardEvent, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { findByNameOrId } from "./resolve.ts";
 
@@ -47,7 +47,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
         hint: "revoke tokens that are not used: davit token ls",
       });
     const { name, role, stack, confined = false } = request;
-    const record = {
+    const record = changeSet.create("userToken", {
       id: newId<"token">(),
       name,
       role,
@@ -55,17 +55,11 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       expiresAtMs: nowMs + lifetimeS * 1_000,
       ...(stack === undefined ? {} : { stack }),
       ...(confined && { confined }),
-    };
-    changeSet.create("userToken", record);
-    changeSet.addEvent(
-      tokenEvent(
-        "token.created",
-        record,
-        `for ${role === "admin" ? "an" : "a"} ${confined ? "confined " : ""}${role}${stack === undefined ? "" : ` of stack ${stack}`}`,
-      ),
-    );
-    // `index` is a record's version number, which starts at 1.
-    return changeSet.finish({ ...record, index: 1 });
+    });
+    const holder = `${role === "admin" ? "an" : "a"} ${confined ? "confined " : ""}${role}`;
+    const scope = stack === undefined ? "" : ` of stack ${stack}`;
+    changeSet.addEvent(eventOf("token.created", record, `token ${name} created for ${holder}${scope}`));
+    return changeSet.finish(record);
   };
 }
 
@@ -93,7 +87,7 @@ export function revokeToken(ref: string): Command<UserToken> {
     if (token.revokedAtMs !== undefined) return unchanged(token);
     const changeSet = new ChangeSet();
     const record = changeSet.replace("userToken", token, { ...token, revokedAtMs: nowMs });
-    changeSet.addEvent(tokenEvent("token.revoked", token, ""));
+    changeSet.addEvent(standardEvent("token.revoked", token));
     return changeSet.finish(record);
   };
 }
@@ -110,21 +104,4 @@ export function resolveToken(state: State, ref: string, nowMs: number): UserToke
 
 export function isActiveToken(token: UserToken, nowMs: number): boolean {
   return token.revokedAtMs === undefined && token.expiresAtMs > nowMs;
-}
-
-function tokenEvent(
-  type: string,
-  token: { readonly id: string; readonly name: string },
-  detail: string,
-): {
-  readonly type: string;
-  readonly subject: { readonly kind: "token"; readonly id: string; readonly name: string };
-  readonly message: string;
-} {
-  const verb = type.slice(type.indexOf(".") + 1);
-  return {
-    type,
-    subject: { kind: "token", id: token.id, name: token.name },
-    message: `token ${token.name} ${verb}${detail === "" ? "" : ` ${detail}`}`,
-  };
 }

@@ -1,13 +1,12 @@
 // Defines the command that replaces the list of load balancers which may name their clients to the ingress. Pure.
 
-import { clusterOf, nodeNamesWithout } from "../facts/nodes.ts";
+import { clusterOf, nodeNamesWithout, putCluster } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import { addressProblems, type TrustedProxies } from "../model/ingress.ts";
 import { overlaps } from "../model/ip-address.ts";
 import type { State } from "../model/world.ts";
-import { ChangeSet } from "./change-set.ts";
-import type { Command } from "./command.ts";
+import { type Command, eventOf, outcomeOf, unchanged } from "./command.ts";
 
 export function setTrustedProxies(input: TrustedProxies): Command<undefined> {
   return (state) => {
@@ -15,15 +14,10 @@ export function setTrustedProxies(input: TrustedProxies): Command<undefined> {
     const addresses = [...new Set(input.addresses)];
     const next = addresses.length === 0 && !input.proxyProtocol ? undefined : { ...input, addresses };
     if (next !== undefined) checkCanTrust(state, addresses);
-    const changeSet = new ChangeSet();
-    if (deepEqual(previous, next)) return changeSet.finish(undefined);
-    changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, ...(next && { trustedProxies: next }) } });
-    changeSet.addEvent({
-      type: "cluster.trust_changed",
-      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
-      message: `the ingress trusts ${addresses.join(", ") || "no load balancer"}${input.proxyProtocol ? ", with the PROXY protocol" : ""}`,
-    });
-    return changeSet.finish(undefined);
+    if (deepEqual(previous, next)) return unchanged(undefined);
+    const message = `the ingress trusts ${addresses.join(", ") || "no load balancer"}${input.proxyProtocol ? ", with the PROXY protocol" : ""}`;
+    const event = eventOf("cluster.trust_changed", cluster, message);
+    return outcomeOf(undefined, [putCluster({ ...cluster, ...(next && { trustedProxies: next }) })], [event]);
   };
 }
 

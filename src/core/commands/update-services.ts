@@ -5,8 +5,8 @@ import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { ChangeSet } from "./change-set.ts";
-import type { CommandContext } from "./command.ts";
-import { applySpec, restartDependents, serviceEvent } from "./services.ts";
+import { type CommandContext, standardEvent } from "./command.ts";
+import { applySpec, restartDependents } from "./services.ts";
 
 type SpecChange = {
   readonly reason: string;
@@ -30,7 +30,7 @@ export function updateServices(
   const change = { createsVersion: true, force: false, reason, isPartialDeployment };
   const updatedServices = services.map((service) => {
     const next = applySpec(state, changeSet, service, changeSpec(specOf(state, service)), change, context);
-    changeSet.addEvent(serviceEvent("service.updated", next, reason));
+    changeSet.addEvent(standardEvent("service.updated", next, reason));
     return next;
   });
   restartDependents(state, changeSet, updatedServices, context);

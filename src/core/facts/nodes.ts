@@ -129,6 +129,10 @@ export function clusterAfter(state: State, changes: readonly Change[]): Cluster 
   return records.at(-1) ?? clusterOf(state);
 }
 
+export function putCluster(record: Cluster): Change {
+  return { op: "put", kind: "cluster", record };
+}
+
 export function isNodeAway(state: State, id: NodeId): boolean {
   return !state.node.has(id) || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
 }

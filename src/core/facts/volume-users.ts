@@ -16,6 +16,10 @@ export function mountsVolume(state: State, service: Service, volume: Volume): bo
   return templateMounts(specOf(state, service).template, volume);
 }
 
+export function servicesMounting(state: State, volume: Volume): readonly Service[] {
+  return [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+}
+
 /** Returns the tasks that are meant to run, by the names of their volumes. */
 export function runningTasksByVolume(state: State): ReadonlyMap<string, readonly Task[]> {
   const tasksByName = new Map<string, Task[]>();
@@ -61,9 +65,8 @@ export function formerServicesOf(state: State, volume: Volume): readonly Service
 export function mayHaveDataOf(state: State, volume: Volume, node: Node): boolean {
   if (node.edge === undefined) return true;
   if ([...holdersOf(pinOf(state, volume.id)), volumeReplicaOf(state, volume.id)?.nodeId].includes(node.id)) return true;
-  return [...state.service.values()].some(
-    (service) =>
-      mountsVolume(state, service, volume) && asksForNode(state, specOf(state, service).template.placement, node),
+  return servicesMounting(state, volume).some((service) =>
+    asksForNode(state, specOf(state, service).template.placement, node),
   );
 }
 
@@ -85,13 +88,12 @@ export function isMountedOnlyGlobally(state: State, volume: Volume): boolean {
 
 /** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */
 export function stacksMounting(state: State, volume: Volume): ReadonlySet<string | undefined> {
-  const users = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
-  return new Set(users.map(({ stack }) => stack));
+  return new Set(servicesMounting(state, volume).map(({ stack }) => stack));
 }
 
 /** Returns the volumes that a task mounts together with this one. */
 export function mountedTogether(state: State, volume: Volume): readonly Volume["id"][] {
-  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  const services = servicesMounting(state, volume);
   return [...state.volume.values()]
     .filter(
       (other) => canMountTogether(volume, other) && services.some((service) => mountsVolume(state, service, other)),

@@ -7,7 +7,7 @@ import type { CommandContext, CommandOutcome } from "../commands/command.ts";
 import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { unreportedHostOf } from "../commands/volumes/node-data.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { clusterOf, nodeName } from "../facts/nodes.ts";
+import { clusterOf, nodeName, putCluster } from "../facts/nodes.ts";
 import { primaryNodeOf } from "../facts/volume-replicas.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -43,8 +43,8 @@ export function reconcileInventories(
     removedVolumesWithData: _kept,
     ...cluster
   } = clusterOf(state);
-  const putCluster = (record: Cluster): void => {
-    if (!deepEqual(record, clusterOf(state))) changeSet.addChange({ op: "put", kind: "cluster", record });
+  const saveCluster = (record: Cluster): void => {
+    if (!deepEqual(record, clusterOf(state))) changeSet.addChange(putCluster(record));
   };
   const nodes = [...state.node.values()];
   const nodesWithoutInventory = nodes.filter(({ id }) => !inventories.has(id));
@@ -57,7 +57,7 @@ export function reconcileInventories(
     recordEarlyAnswers(earlyContext, nodesWithInventory);
     recordNewerBackups(earlyContext, nodesWithInventory);
     // A join waits until its host has left `unreportedHosts`, and must not wait for the other nodes too.
-    putCluster({
+    saveCluster({
       ...clusterOf(state),
       unreportedHosts: silentHosts,
       nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort(),
@@ -72,14 +72,13 @@ export function reconcileInventories(
   const reused = reusedVolumesOf(state, inventories, isAfterRestore, silentHosts.length < unreportedHosts.length);
   const { restore } = cluster;
   const holds = disownReusedVolumes(state, reused, changeSet);
-  putCluster({
+  saveCluster({
     ...cluster,
     ...(isAfterRestore ? withStackChanges(state, inventories, restore, holds) : withHolds(restore, holds)),
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
-  if (isAfterRestore)
-    for (const change of stopOutdatedTasks(state, inventories, restore, nowMs)) changeSet.addChange(change);
+  if (isAfterRestore) changeSet.addChanges(stopOutdatedTasks(state, inventories, restore, nowMs));
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );

@@ -40,6 +40,7 @@ import { discard } from "../volumes/discard.ts";
 import { makeCurrent, withoutConflict } from "../volumes/make-current.ts";
 import { observe } from "../volumes/observe.ts";
 import { putPin, withFields } from "../volumes/copy-list.ts";
+import { eventOf } from "../commands/command.ts";
 
 /**
  * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node of
@@ -97,7 +98,7 @@ function checkPin(
   // The first generation only gives a name to the data that the volume already has.
   if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined) {
     const origin = { nodeId: choice.nodeId, generation: next.lineage.generation };
-    for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, origin)) changeSet.addChange(change);
+    changeSet.addChanges(updateLastBackupOrigin(state, volume.id, choice.nodeId, origin));
   }
   return next;
 }
@@ -173,7 +174,7 @@ function withForeignCopies(
     .sort();
   for (const node of nodeIds.flatMap((nodeId) => (previous.includes(nodeId) ? [] : nodeName(state, nodeId)))) {
     const message = `${node} has a Docker volume ${name} that davit did not make, and leaves alone. To use its data instead, run davit volume use ${name} --node ${node}`;
-    changeSet.addEvent({ type: "volume.other_data_found", subject: { kind: "volume", id, name }, message });
+    changeSet.addEvent(eventOf("volume.other_data_found", { id, name }, message));
   }
   return observe(pin, { kind: "foreign", nodeIds });
 }
@@ -277,7 +278,6 @@ function applyChoice(
   copies: readonly DataCopy[],
   choice: CopyChoice,
 ): VolumePin {
-  const subject = { kind: "volume", id: volume.id, name: volume.name };
   const lineages = reportedLineages(copies);
   if (choice.kind === "unchanged") return pin;
   if (choice.kind === "use") {
@@ -287,7 +287,7 @@ function applyChoice(
       return hasUnusedDataOnOtherNode(pin, copies) ? { ...next, wasResetToEmpty: true } : next;
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;
-    changeSet.addEvent({ type: "volume.located", subject, message });
+    changeSet.addEvent(eventOf("volume.located", volume, message));
     return next;
   }
   const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
@@ -297,7 +297,7 @@ function applyChoice(
     changeSet.addChange({ op: "delete", kind: "volumeReplica", id: replica.id });
   if (pin.conflict?.kind !== choice.kind) {
     const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see davit status`;
-    changeSet.addEvent({ type: "volume.conflict", subject, message });
+    changeSet.addEvent(eventOf("volume.conflict", volume, message));
   }
   const successorId = choice.kind === "diverged" ? findSuccessor(copies, choice.nodeIds) : undefined;
   const successor = successorId === undefined ? {} : { successorNode: nodeName(state, successorId) };

@@ -19,6 +19,7 @@ import { holdersOf, nodesWith, pinOf } from "../facts/copies.ts";
 import { makeCurrent } from "../volumes/make-current.ts";
 import { observe } from "../volumes/observe.ts";
 import { putPin } from "../volumes/copy-list.ts";
+import { eventOf } from "../commands/command.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
@@ -141,7 +142,7 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
       recordReplacedData(changeSet, original, { id, name, nodeId, atMs: nowMs, isKeptCopy: isKeptAfterDataLoss });
       if (!isKeptAfterDataLoss) continue;
       const message = `most of the data of volume ${original.name} was deleted or rewritten, its disk went back to an earlier state, or somebody changed the second copy by hand, so the second copy from before stays as old data in volume ${name} on ${nodeName(state, nodeId)}`;
-      changeSet.addEvent({ type: "volume.copy_kept", subject: { kind: "volume", id, name }, message });
+      changeSet.addEvent(eventOf("volume.copy_kept", { id, name }, message));
     }
   }
 }
@@ -163,7 +164,7 @@ export function markDataFromBeforePreviews({ state, inventories, changeSet }: Pi
     if (earlier === undefined) continue;
     changeSet.replace("volume", volume, { ...volume, predatesPreview: true });
     const message = `the Docker volume ${name} on ${nodeName(state, earlier.nodeId)} existed before the preview ${stack}, so the volume stays when the preview expires`;
-    changeSet.addEvent({ type: "volume.data_kept", subject: { kind: "volume", id, name }, message });
+    changeSet.addEvent(eventOf("volume.data_kept", { id, name }, message));
   }
 }
 
@@ -178,6 +179,6 @@ export function removeLostReplacedVolumes({ state, inventories, changeSet }: Pin
     changeSet.remove("volume", volume);
     changeSet.addChange({ op: "delete", kind: "volumePin", id });
     const message = `volume ${name}, with old data of ${originalName}, is gone from ${nodeId === undefined ? "its node" : nodeName(state, nodeId)}`;
-    changeSet.addEvent({ type: "volume.removed", subject: { kind: "volume", id, name }, message });
+    changeSet.addEvent(eventOf("volume.removed", { id, name }, message));
   }
 }

@@ -2,7 +2,7 @@
 // restored stack must neither start on that data nor delete it with its own. Pure.
 
 import type { ChangeSet } from "../commands/change-set.ts";
-import { mountsVolume } from "../facts/volume-users.ts";
+import { mountsVolume, servicesMounting } from "../facts/volume-users.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
@@ -12,6 +12,7 @@ import type { MissingService } from "../model/restore.ts";
 import type { State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 import { observe } from "../volumes/observe.ts";
+import { eventOf } from "../commands/command.ts";
 
 /** Returns such volumes. The volumes of a service's replicas count together with their template. */
 export function findReusedVolumes(state: State, inventories: Inventories): readonly Volume[] {
@@ -43,11 +44,8 @@ export function disownReusedVolumes(
     changeSet.replace("volume", volume, withoutOwner(volume));
     // A confined token reads this text, so it must not name the other stack.
     const description = `${name} was deleted after the backup, and may now have the data of another stack`;
-    changeSet.addEvent({
-      type: "volume.other_data_found",
-      subject: { kind: "volume", id, name },
-      message: `volume ${description}. It belongs to no stack until a deployment declares it`,
-    });
+    const message = `volume ${description}. It belongs to no stack until a deployment declares it`;
+    changeSet.addEvent(eventOf("volume.other_data_found", { id, name }, message));
     return [...state.service.values()]
       .filter((service) => service.stack === stack && mountsVolume(state, service, volume))
       .map(
@@ -92,9 +90,7 @@ function hasOtherStacksData(state: State, inventories: Inventories, volume: Volu
   if (generation !== undefined && histories.some(({ lineage }) => includesGeneration(lineage, generation)))
     return false;
   // Without a recorded history, the first user may be a service of another stack that shares the volume.
-  const sharing = [...state.service.values()].filter(
-    (service) => generation === undefined && mountsVolume(state, service, volume),
-  );
+  const sharing = generation === undefined ? servicesMounting(state, volume) : [];
   const expected = new Set([volume, ...sharing].map(({ stack = "" }) => stack));
   const users = histories.flatMap(({ stacks = [] }) => stacks);
   if (users.length > 0) return !users.some((stack) => expected.has(stack));

@@ -13,7 +13,7 @@ import { specHashes } from "../../model/spec-hash.ts";
 import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import { hostFolderWarnings } from "../checks/check-host-folders.ts";
-import type { CommandContext } from "../command.ts";
+import { type CommandContext, standardEvent } from "../command.ts";
 import {
   describeModeChange,
   describeSpecChange,
@@ -23,7 +23,7 @@ import {
 } from "./describe-change.ts";
 import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../image-digests.ts";
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
-import { applySpec, checkPorts, serviceEvent, withoutStoppedFlag } from "../services.ts";
+import { applySpec, checkPorts, withoutStoppedFlag } from "../services.ts";
 import { completionRetryOf, deployUnchangedService } from "../retry-rollout.ts";
 import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
 import { versionRecord } from "../versions.ts";
@@ -63,7 +63,7 @@ function stopTasksOnHeldVolumes(
     hasLeft: ({ name }) => heldNames.includes(name),
     nowMs: context.nowMs,
   });
-  for (const change of changes) changeSet.addChange(change);
+  changeSet.addChanges(changes);
 }
 
 /**
@@ -105,7 +105,7 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
     ...portDescriptions,
     ...renderRoutes(spec.ingress ?? []),
   ].join(", ");
-  changeSet.addEvent(serviceEvent("service.created", record, description));
+  changeSet.addEvent(standardEvent("service.created", record, description));
   addStep(deploy, "create", "service", spec.name, description, "service.created");
 }
 
@@ -170,7 +170,7 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
     change,
     context,
   );
-  changeSet.addEvent(serviceEvent("service.updated", next, description));
+  changeSet.addEvent(standardEvent("service.updated", next, description));
   const replacesTasks = force || needsNewTasks(current, spec, context);
   addStep(deploy, "update", "service", spec.name, description, "service.updated", replacesTasks);
   return true;
@@ -205,7 +205,7 @@ export function removeServicesExcept(deploy: DeployContext, namesToKeep: Readonl
   for (const service of removedServices.sort(byName)) {
     deploy.changeSet.remove("service", service);
     releaseAddress(deploy.changeSet, service);
-    deploy.changeSet.addEvent(serviceEvent("service.removed", service, "its tasks stop"));
+    deploy.changeSet.addEvent(standardEvent("service.removed", service, "its tasks stop"));
     addStep(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
   }
 }

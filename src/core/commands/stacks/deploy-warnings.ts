@@ -10,7 +10,7 @@ import { redirectsOrCompresses } from "../../model/ingress.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { matchesStack } from "../../model/stack-name.ts";
-import { applyChanges, copyState, type State } from "../../model/world.ts";
+import type { State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { nameWarnings } from "../checks/name-warnings.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
@@ -21,6 +21,7 @@ import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volume-users.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 
 /**
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
@@ -116,8 +117,7 @@ export function protectionWarnings(before: State, changes: readonly Change[], sp
     spec.volumes.filter(({ backup, copy }) => (backup ?? copy) !== undefined).map(({ name }) => name),
   );
   if (names.size === 0) return [];
-  const state = copyState(before);
-  applyChanges(state, changes);
+  const state = stateAfter(before, changes);
   return [...state.volume.values()]
     .filter(({ name }) => names.has(name))
     .flatMap((volume) => [

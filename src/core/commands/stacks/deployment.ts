@@ -7,7 +7,7 @@ import type { Network, Volume } from "../../model/records.ts";
 import type { NetworkSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import type { State } from "../../model/world.ts";
-import type { CommandContext } from "../command.ts";
+import { type CommandContext, standardEvent } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 
 export type DeployContext = {
@@ -52,12 +52,7 @@ export function addStepWithEvent(
   description: string,
 ): void {
   const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
-  const message = `${resourceKind} ${subject.name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
-  deploy.changeSet.addEvent({
-    type: `${resourceKind}.${pastTense}`,
-    subject: { kind: resourceKind, id: subject.id, name: subject.name },
-    message,
-  });
+  deploy.changeSet.addEvent(standardEvent(`${resourceKind}.${pastTense}`, subject, description));
   addStep(deploy, kind, resourceKind, subject.name, description, `${resourceKind}.${pastTense}`);
 }
 

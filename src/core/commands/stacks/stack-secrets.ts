@@ -8,7 +8,7 @@ import { type Secret, type SecretValue, secretUses } from "../../model/secret.ts
 import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type IncomingSecret, validateStackSecrets, validateSecretVariables } from "../checks/check-secrets.ts";
-import type { CommandContext } from "../command.ts";
+import { type CommandContext, standardEvent } from "../command.ts";
 import { byName, type DeployContext } from "./deployment.ts";
 import type { ChangeSet, Unindexed } from "../change-set.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
@@ -156,7 +156,6 @@ function recordSecretChange(
 ): DeployStepView {
   const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
   const eventType = `secret.${pastTense}`;
-  const message = `secret ${name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
-  changeSet.addEvent({ type: eventType, subject: { kind: "secret", id, name }, message });
+  changeSet.addEvent(standardEvent(eventType, { id, name }, description));
   return { kind, subject: { kind: "secret", name }, description, eventType, replacesTasks: false };
 }

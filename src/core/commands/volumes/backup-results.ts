@@ -15,7 +15,7 @@ import { lastBackupWarnings } from "../../backups/holds.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
-import type { EventDraft, Volume } from "../../model/records.ts";
+import type { Volume } from "../../model/records.ts";
 import type {
   BackupRun,
   BackupOperation,
@@ -26,8 +26,8 @@ import type {
   SnapshotSize,
   VolumeBackup,
 } from "../../model/volume-backup.ts";
-import { applyChanges, copyState, type State } from "../../model/world.ts";
-import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
+import type { State } from "../../model/world.ts";
+import { type CommandContext, type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { putBackupRecord, releaseBackupRepositories, withOwnedRepository } from "../../backups/ownership.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
@@ -36,11 +36,10 @@ import { abandonDataOnOtherNodes, type RestoreInput } from "./volume-backups.ts"
 import { createdNodesOf, pinOf } from "../../facts/copies.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 
 /** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;
-
-type Update = (state: State) => CommandOutcome<void>;
 
 type FinishedRun = {
   readonly id: VolumeId;
@@ -57,10 +56,7 @@ export function claimRepository(id: VolumeId, repository: string, newestSnapshot
     const record = state.volumeBackup.get(id);
     if (record === undefined) return unchanged(undefined);
     const inherited = newestSnapshot === undefined ? {} : { inheritedSnapshot: newestSnapshot };
-    return {
-      ...unchanged(undefined),
-      changes: [putBackupRecord({ ...withOwnedRepository(record, repository), ...inherited })],
-    };
+    return outcomeOf(undefined, [putBackupRecord({ ...withOwnedRepository(record, repository), ...inherited })]);
   };
 }
 
@@ -221,8 +217,7 @@ export function recordRestoreStaged(
     const { worldOf } = input;
     const abandonOutcome = abandonDataOnOtherNodes(state, volume, run.nodeId, input, context);
     const importOutcome = importVolume({ ref: id, node: run.nodeId, worldOf })(abandonOutcome.state, context);
-    const staged = copyState(abandonOutcome.state);
-    applyChanges(staged, importOutcome.changes);
+    const staged = stateAfter(abandonOutcome.state, importOutcome.changes);
     const transferId = transferOf(staged, id)?.id;
     const record = {
       ...withoutRun(backupRecordOf(staged, id), runId, "restore"),
@@ -247,14 +242,14 @@ export function recordRestoreStaged(
 export function recordEmptiedVolume(volume: Volume): Update {
   return (state) => {
     const changeSet = new ChangeSet();
-    for (const change of releaseBackupRepositories(state, volume.id)) changeSet.addChange(change);
+    changeSet.addChanges(releaseBackupRepositories(state, volume.id));
     // Mark the data as missing in the pin (the record of where the volume's data is). The node's next list of volumes
     // would show the deletion too, but the user's next command may come earlier.
     const pin = pinOf(state, volume.id);
     const nodeIds = createdNodesOf(pin);
     if (nodeIds.length === 1) changeSet.addChange(putPin(observe(pin, { kind: "missing", nodeIds })));
     const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;
-    changeSet.addEvent(volumeEvent(volume, "volume.emptied", message));
+    changeSet.addEvent(eventOf("volume.emptied", volume, message));
     return changeSet.finish(undefined);
   };
 }
@@ -264,11 +259,9 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
   return (state) => {
     const record = state.volumeBackup.get(id);
     if (record?.run?.id !== runId || record.run.message === message) return unchanged(undefined);
-    const changeSet = new ChangeSet();
     const { message: _earlier, ...rest } = record.run;
     const run = message === undefined ? rest : { ...rest, message };
-    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, run } });
-    return changeSet.finish(undefined);
+    return outcomeOf(undefined, [putBackupRecord({ ...record, run })]);
   };
 }
 
@@ -297,13 +290,7 @@ export function recordRunFailure(
     const before = run.kind === "backup" && failurePeriod !== undefined ? { ...stored, failurePeriod } : stored;
     const failures = (run.failures ?? 0) + 1;
     if (!isPermanent && failures < MAX_FAILURES) {
-      const changeSet = new ChangeSet();
-      changeSet.addChange({
-        op: "put",
-        kind: "volumeBackup",
-        record: { ...before, run: { ...run, failures, message } },
-      });
-      return changeSet.finish(undefined);
+      return outcomeOf(undefined, [putBackupRecord({ ...before, run: { ...run, failures, message } })]);
     }
     const rest = withoutRun(before, runId, run.kind);
     // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did
@@ -367,12 +354,6 @@ function saveWithEvent(
 ): CommandOutcome<void> {
   const volume = state.volume.get(record.id);
   if (volume === undefined) return unchanged(undefined);
-  const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "volumeBackup", record });
-  changeSet.addEvent(volumeEvent(volume, type, messageOf(volume.name)));
-  return changeSet.finish(undefined);
-}
-
-export function volumeEvent({ id, name }: Volume, type: string, message: string): EventDraft {
-  return { type, subject: { kind: "volume", id, name }, message };
+  const event = eventOf(type, volume, messageOf(volume.name));
+  return outcomeOf(undefined, [putBackupRecord(record)], [event]);
 }

@@ -1,7 +1,7 @@
 // Decides whether a deletion of a volume's data must wait, and cancels one whose facts have changed since the user agreed
 // to it: the current data is lost or replaced, or somebody has written to the data that was to go. Pure.
 
-import { clusterOf, nodeName } from "../../facts/nodes.ts";
+import { clusterOf, nodeName, putCluster } from "../../facts/nodes.ts";
 import { copyOn, dataNodesOf, isDataMissing } from "../../facts/copies.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -10,7 +10,7 @@ import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State, World } from "../../model/world.ts";
 import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
@@ -36,18 +36,13 @@ export function isEmptyOrReplaced(
 }
 
 /** Ends the deletion on a node without deleting anything, because the volume there may be a new one. */
-export function keepNewVolume(volume: string, nodeId: NodeId): (state: State) => CommandOutcome<void> {
+export function keepNewVolume(volume: string, nodeId: NodeId): Update {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     if (deletion === undefined) return unchanged(undefined);
-    const changeSet = new ChangeSet();
-    for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
-    changeSet.addEvent({
-      type: "volume.data_kept",
-      subject: { kind: "volume", id: volume, name: volume },
-      message: `the Docker volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because this cluster has not created it, and it may be newer than the request. To delete it, run docker volume rm ${volume} on that host`,
-    });
-    return changeSet.finish(undefined);
+    const message = `the Docker volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because this cluster has not created it, and it may be newer than the request. To delete it, run docker volume rm ${volume} on that host`;
+    const event = eventOf("volume.data_kept", { id: volume, name: volume }, message);
+    return outcomeOf(undefined, removeNodeFromDeletion(deletion, nodeId), [event]);
   };
 }
 
@@ -146,11 +141,7 @@ export function cancelWaitingDeletions(
 }
 
 /** Notes that a deletion waits for a user's own container, whose later writes it must not destroy. */
-export function recordMountedByUser(
-  volume: string,
-  nodeId: NodeId,
-  nowMs: number,
-): (state: State) => CommandOutcome<void> {
+export function recordMountedByUser(volume: string, nodeId: NodeId, nowMs: number): Update {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     const target = deletion?.targets.find((entry) => entry.nodeId === nodeId);
@@ -162,7 +153,7 @@ export function recordMountedByUser(
       ...(target.wasHostAway !== true && { dataAsOfMs: nowMs }),
     };
     const targets = deletion.targets.map((entry) => (entry === target ? noted : entry));
-    return { ...unchanged(undefined), changes: putDeletion({ ...deletion, targets }) };
+    return outcomeOf(undefined, putDeletion({ ...deletion, targets }));
   };
 }
 
@@ -170,12 +161,7 @@ export function recordMountedByUser(
  * Cancels a deletion on one node. Old data is listed again, and a removed volume's data stays as with `--keep-data`. Data
  * that may now differ from what the user gave up gets the `cause`, so that `davit status` names it.
  */
-export function keepData(
-  volume: string,
-  nodeId: NodeId,
-  reason: string,
-  cause?: "given_up",
-): (state: State) => CommandOutcome<void> {
+export function keepData(volume: string, nodeId: NodeId, reason: string, cause?: "given_up"): Update {
   return (state) => {
     const [deletion, pin] = [state.volumeDeletion.get(volume), pinOfCurrentData(state, volume, nodeId)];
     if (deletion?.targets.some((target) => target.nodeId === nodeId) !== true) return unchanged(undefined);
@@ -202,14 +188,10 @@ function keepRemovedData(
     nodeIds: [nodeId, ...(earlier?.nodeIds ?? [])],
   };
   const removedVolumesWithData = [...before.filter((other) => other !== earlier), kept];
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData } });
-  for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
-  changeSet.addEvent({
-    type: "volume.data_kept",
-    subject: { kind: "volume", id: name, name },
-    message: `the Docker volume ${name} on ${nodeName(state, nodeId)} is not deleted, because ${reason}. To delete it, run docker volume rm ${name} on that host`,
-    data: { isCancelled: true },
-  });
+  changeSet.addChange(putCluster({ ...cluster, removedVolumesWithData }));
+  changeSet.addChanges(removeNodeFromDeletion(deletion, nodeId));
+  const message = `the Docker volume ${name} on ${nodeName(state, nodeId)} is not deleted, because ${reason}. To delete it, run docker volume rm ${name} on that host`;
+  changeSet.addEvent({ ...eventOf("volume.data_kept", { id: name, name }, message), data: { isCancelled: true } });
 }
 
 function keepOldData(
@@ -220,14 +202,13 @@ function keepOldData(
   cause?: "given_up",
 ): void {
   const { id: volume } = deletion;
-  for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
+  changeSet.addChanges(removeNodeFromDeletion(deletion, nodeId));
   // Replaced data gets its record again when its node next lists its volumes.
   if (deletion.originalName === undefined)
     changeSet.addChange(putPin(observe(pin, { kind: "inactive", nodeIds: [nodeId], cause })));
+  const message = `the old data of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because ${reason}`;
   changeSet.addEvent({
-    type: "volume.data_kept",
-    subject: { kind: "volume", id: pin.id, name: volume },
-    message: `the old data of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because ${reason}`,
+    ...eventOf("volume.data_kept", { id: pin.id, name: volume }, message),
     data: { isCancelled: true },
   });
 }

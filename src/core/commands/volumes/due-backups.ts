@@ -14,11 +14,11 @@ import type { JobSchedule, NextRunTime } from "../../model/job.ts";
 import type { Node, Volume } from "../../model/records.ts";
 import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volume-backup.ts";
 import type { State, World } from "../../model/world.ts";
-import type { CommandOutcome } from "../command.ts";
+import { eventOf, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { withLastUsedBackupSettings } from "./volume-backups.ts";
 import { mustWaitForTransfer } from "./transfer-stages.ts";
-import { volumeEvent } from "./backup-results.ts";
+import { putBackupRecord } from "../../backups/ownership.ts";
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
@@ -53,7 +53,7 @@ export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): numbe
 }
 
 /** Starts due runs, reports overdue ones, and deletes the backup records of removed volumes. */
-export function startDueBackups(input: DueBackupsInput): (state: State) => CommandOutcome<void> {
+export function startDueBackups(input: DueBackupsInput): Update {
   return (state) => {
     const changeSet = new ChangeSet();
     for (const id of state.volumeBackup.keys())
@@ -68,12 +68,12 @@ export function startDueBackups(input: DueBackupsInput): (state: State) => Comma
         advanceSchedules(input, volume, withoutExpiredFailure(before, input.nowMs)),
       );
       if (next === before) continue;
-      changeSet.addChange({ op: "put", kind: "volumeBackup", record: next });
+      changeSet.addChange(putBackupRecord(next));
       if (next.run?.wasReportedOverdue === true && before.run?.wasReportedOverdue !== true)
         changeSet.addEvent(
-          volumeEvent(
-            volume,
+          eventOf(
             "volume.backup_overdue",
+            volume,
             `the backup of volume ${volume.name} has been waiting for more than an hour`,
           ),
         );

@@ -2,13 +2,12 @@
 // The choice is needed only if every node that can run the volume's services has an old (outdated) copy of the volume.
 // No task is placed on a node with an old copy, so an empty volume must first replace that copy. Pure.
 
-import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import { hasOtherDataOn } from "../../facts/volume-replicas.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
+import { isMountedByGlobalService, mountedTogether } from "../../facts/volume-users.ts";
 import { copyOn, isWithoutCurrentCopy, pinOf } from "../../facts/copies.ts";
 
 /** The node, and the volumes whose old copies on that node must be replaced by empty volumes. */
@@ -20,13 +19,9 @@ export type EmptyStart = { readonly nodeId: NodeId; readonly volumesWithOldCopy:
  */
 export function planEmptyStart(world: World, nowMs: number, volume: Volume): EmptyStart | undefined {
   const { state } = world;
-  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
-  const volumesWithoutData = [...state.volume.values()].filter(
-    (other) =>
-      isWithoutCurrentCopy(state, other.id) &&
-      canMountTogether(volume, other) &&
-      services.some((service) => mountsVolume(state, service, other)),
-  );
+  const volumesWithoutData = mountedTogether(state, volume)
+    .filter((id) => isWithoutCurrentCopy(state, id))
+    .flatMap((id) => state.volume.get(id) ?? []);
   if (volumesWithoutData.length === 0 || isMountedByGlobalService(state, volume)) return undefined;
   const ids = volumesWithoutData.map(({ id }) => id);
   const candidates = [...state.node.values()]

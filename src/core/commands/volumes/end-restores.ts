@@ -4,6 +4,7 @@
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { ChangeSet } from "../change-set.ts";
+import { eventOf } from "../command.ts";
 
 /**
  * Cancels the volume's restore, if it has one. Returns the state without it. Further changes to the volume's backup
@@ -18,6 +19,6 @@ export function endRestore(state: State, changeSet: ChangeSet, { id, name }: Vol
       : "It has not changed the data";
   const message = `the restore of volume ${name} is cancelled. ${outcome}`;
   changeSet.addChange({ op: "put", kind: "volumeBackup", record });
-  changeSet.addEvent({ type: "volume.restore_cancelled", subject: { kind: "volume", id, name }, message });
+  changeSet.addEvent(eventOf("volume.restore_cancelled", { id, name }, message));
   return { ...state, volumeBackup: new Map(state.volumeBackup).set(id, record) };
 }

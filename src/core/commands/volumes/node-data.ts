@@ -12,6 +12,7 @@ import { releaseBackupRepositories } from "../../backups/ownership.ts";
 import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
 import { discard, renameNode } from "../../volumes/discard.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 
 /** The result of cleaning a node's host during its removal. */
 export type NodeRemoval = {
@@ -86,10 +87,7 @@ function removeNodeFromPin(
 }
 
 /** True if a removed node's record must be kept: its host still needs cleaning, or has data that a volume refers to. */
-export function isRemovedNodeNeeded(
-  state: Pick<State, "volumePin" | "volumeDeletion">,
-  { id, cleanup }: RemovedNode,
-): boolean {
+export function isRemovedNodeNeeded(state: State, { id, cleanup }: RemovedNode): boolean {
   if (cleanup !== undefined) return true;
   if ([...state.volumePin.values()].some((pin) => holdersOf(pin).includes(id))) return true;
   return [...state.volumeDeletion.values()].some(({ targets }) => targets.some(({ nodeId }) => nodeId === id));
@@ -211,19 +209,4 @@ export function reassignVolumeData(
       : { op: "delete", kind: "removedNode", id: removedNode.id },
   );
   return { changes, found: found.sort(), missing: missing.sort(), awaitingDeletion: awaitingDeletion.sort() };
-}
-
-/** Returns the volume pins and pending deletions as they will be after these changes. */
-function stateAfter(
-  { volumePin, volumeDeletion }: State,
-  changes: readonly Change[],
-): Pick<State, "volumePin" | "volumeDeletion"> {
-  const after = { volumePin: new Map(volumePin), volumeDeletion: new Map(volumeDeletion) };
-  for (const change of changes) {
-    if (change.kind !== "volumePin" && change.kind !== "volumeDeletion") continue;
-    if (change.op === "delete") after[change.kind].delete(change.id);
-    else if (change.kind === "volumePin") after.volumePin.set(change.record.id, change.record);
-    else after.volumeDeletion.set(change.record.id, change.record);
-  }
-  return after;
 }

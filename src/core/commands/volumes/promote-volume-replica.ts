@@ -24,7 +24,7 @@ import type { VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { unfinishedSyncAdvice } from "../../volumes/data-advice.ts";
-import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { type Command, type CommandOutcome, eventOf, unchanged, type Update } from "../command.ts";
 import { isLastBackupGone } from "../../backups/presence.ts";
 import { ChangeSet } from "../change-set.ts";
 import { endRestore } from "./end-restores.ts";
@@ -131,11 +131,7 @@ function promotionBlocker(
  * Promotes the replica if automatic promotion is enabled, the primary node has been lost for long enough, and the
  * replica's lag is within the limit.
  */
-export function autoPromote(
-  id: VolumeReplica["id"],
-  worldOf: (state: State) => World,
-  nowMs: number,
-): (state: State) => CommandOutcome<void> {
+export function autoPromote(id: VolumeReplica["id"], worldOf: (state: State) => World, nowMs: number): Update {
   return (state) => {
     const replica = state.volumeReplica.get(id);
     return replica !== undefined && shouldAutoPromote(worldOf(state), replica, nowMs)
@@ -231,7 +227,7 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     const { name } = volume;
     const lostNodeNames = lostNodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
     const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}, which is ${ageText} old: data written since is ${isDataMissing(pin) ? "lost" : `only on ${lostNodeNames}`}${skippedBackup ? ", unless it is in the last backup, which is newer than the copy" : ""}`;
-    changeSet.addEvent({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
+    changeSet.addEvent(eventOf("volume.promoted", { id: volumeId, name }, message));
   }
   return changeSet.finish(undefined);
 }

@@ -23,11 +23,10 @@ import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { findSecretByName } from "../stacks/stack-secrets.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
-import { volumeEvent } from "./backup-results.ts";
 
 /**
  * Returns a key that changes whenever an input of the check changes. Returns undefined if the volume has no backup
@@ -88,19 +87,19 @@ export function listingFailure({ usedSettings }: VolumeBackup, repository: strin
 export function recordRepositoryCheck(
   recordAtStart: VolumeBackup,
   check: NonNullable<VolumeBackup["repositoryCheck"]>,
-): (state: State) => CommandOutcome<void> {
+): Update {
   return (state) => {
     const [volume, record] = [state.volume.get(recordAtStart.id), backupRecordOf(state, recordAtStart.id)];
     const hasOperationBegun = record.run !== undefined || record.lastBackup?.atMs !== recordAtStart.lastBackup?.atMs;
     if (volume === undefined || hasOperationBegun || repositoryCheckKey(state, volume) !== check.settingsKey)
       return unchanged(undefined);
     const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, repositoryCheck: check } });
+    changeSet.addChange(putBackupRecord({ ...record, repositoryCheck: check }));
     if (check.failure !== undefined && repositoryCheckFailure(state, volume) === undefined)
       changeSet.addEvent(
-        volumeEvent(
-          volume,
+        eventOf(
           "volume.backup_blocked",
+          volume,
           `volume ${volume.name} cannot be backed up: ${describeBackupFailure(state, volume, { ...check, message: check.failure })}`,
         ),
       );
@@ -113,7 +112,7 @@ export function recordListing(
   recordAtStart: VolumeBackup,
   { atMs, repositoryNodeId }: ListingAttempt,
   result: ListingResult,
-): (state: State) => CommandOutcome<void> {
+): Update {
   return (state) => {
     const record = state.volumeBackup.get(recordAtStart.id);
     if (record?.lastBackup === undefined || record.lastBackup.atMs !== recordAtStart.lastBackup?.atMs)
@@ -129,6 +128,6 @@ export function recordListing(
       ...(wasRead && repositoryNodeId && { repositoryNodeId }),
     };
     if (deepEqual(lastBackup, record.lastBackup)) return unchanged(undefined);
-    return { ...unchanged(undefined), changes: [putBackupRecord({ ...record, lastBackup })] };
+    return outcomeOf(undefined, [putBackupRecord({ ...record, lastBackup })]);
   };
 }

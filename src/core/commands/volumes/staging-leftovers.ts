@@ -1,12 +1,12 @@
 // Records leftovers: staging volumes (temporary volumes that receive copied data) that could not be deleted yet.
 // `davit volume ls` lists them. Pure.
 
-import { clusterOf } from "../../facts/nodes.ts";
+import { clusterOf, putCluster } from "../../facts/nodes.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { StagingLeftover } from "../../model/staging-volume.ts";
 import type { State } from "../../model/world.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { type CommandOutcome, outcomeOf, unchanged } from "../command.ts";
 
 export function stagingLeftoversOnNode(state: State, nodeId: NodeId): readonly StagingLeftover[] {
   return clusterOf(state).stagingLeftovers?.filter((leftover) => leftover.nodeId === nodeId) ?? [];
@@ -23,5 +23,5 @@ export function recordStagingLeftovers(
   const others = stagingLeftovers.filter((other) => other.nodeId !== nodeId && state.node.has(other.nodeId));
   const all = [...others, ...leftovers];
   const record = all.length === 0 ? cluster : { ...cluster, stagingLeftovers: all };
-  return { ...unchanged(undefined), changes: [{ op: "put", kind: "cluster", record }] };
+  return outcomeOf(undefined, [putCluster(record)]);
 }

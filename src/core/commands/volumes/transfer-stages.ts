@@ -9,12 +9,12 @@ import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../fact
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
-import type { EventDraft, Volume } from "../../model/records.ts";
+import type { Volume } from "../../model/records.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { upgradeWaitReason } from "../../protocol/volume-operations.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
 import { addUnfinishedMove } from "./unfinished-moves.ts";
 import { isMountedByGlobalService } from "../../facts/volume-users.ts";
@@ -96,14 +96,12 @@ function isPinnedToOtherNode(state: State, id: VolumeId, { to, replacedNodeId }:
   return !nodeIds.some((nodeId) => nodeId === to || nodeId === replacedNodeId);
 }
 
-type TransferCommand = (state: State) => CommandOutcome<void>;
-
 /**
  * Stops the volumes' services for the final copy pass, after most of the data has been copied. Throws `conflict` if the
  * services would not be able to start on the new node. Does nothing if the move cannot go on any more, for example
  * because a node was removed during the copy.
  */
-export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): TransferCommand {
+export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined || nextTransferAction(worldOf(state), transfer).kind !== "copy")
@@ -129,7 +127,7 @@ export function giveUpReason({ failedAttempts = 0 }: VolumeTransfer, lastError: 
  * Records a failed attempt. After a failed move, the services restart on the old node. After a failed import, they wait
  * for the next attempt.
  */
-export function recordTransferFailure(id: VolumeTransfer["id"], lastError: string): TransferCommand {
+export function recordTransferFailure(id: VolumeTransfer["id"], lastError: string): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
@@ -159,9 +157,7 @@ export function recordTransferFailure(id: VolumeTransfer["id"], lastError: strin
 }
 
 function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
-  const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
-  return changeSet.finish(undefined);
+  return outcomeOf(undefined, [{ op: "put", kind: "volumeTransfer", record }]);
 }
 
 /**
@@ -174,7 +170,7 @@ export function completeTransfer(
   id: VolumeTransfer["id"],
   previousDataNames: ReadonlyMap<string, string> = new Map(),
   behindBackupIds: readonly VolumeId[] = [],
-): TransferCommand {
+): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
@@ -201,7 +197,7 @@ export function completeTransfer(
       const replaced = from === undefined && { sourceReplacedAtMs: startedAtMs };
       changeSet.addChange({ op: "put", kind: "volumeReplica", record: { ...record, ...replaced } });
     }
-    for (const change of backupChangesAfterTransfer(state, transfer, behindBackupIds)) changeSet.addChange(change);
+    changeSet.addChanges(backupChangesAfterTransfer(state, transfer, behindBackupIds));
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
     const newId = idSourceFrom(id);
     for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {
@@ -217,8 +213,8 @@ export function completeTransfer(
       const note = previousDataNote(state, volume, transfer, name);
       changeSet.addEvent(
         from === undefined
-          ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${note}`)
-          : transferEvent(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}${note}`),
+          ? eventOf("volume.imported", volume, `volume ${volume.name} has its new data on ${toName}${note}`)
+          : eventOf("volume.moved", volume, `volume ${volume.name} moved from ${fromName} to ${toName}${note}`),
       );
     }
     return changeSet.finish(undefined);
@@ -267,11 +263,7 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
     switchData(state, changeSet, member, { targetNodeId, generation: id, nowMs: startedAtMs, isKnownToHaveData: true });
     if (member.id === volume.id) continue;
     const message = `volume ${member.name} uses its old data on ${nodeName(state, targetNodeId)} from now on, because its services also mount ${volume.name}`;
-    changeSet.addEvent({
-      type: "volume.located",
-      subject: { kind: "volume", id: member.id, name: member.name },
-      message,
-    });
+    changeSet.addEvent(eventOf("volume.located", member, message));
   }
 }
 
@@ -293,7 +285,7 @@ export function cancelTransfer<Result = void>(
 }
 
 /** Ends the move, and protects its staging volumes (which have the data copied so far) from deletion. */
-export function endMoveAndKeepData(move: UnfinishedMove, reason: string): (state: State) => CommandOutcome<void> {
+export function endMoveAndKeepData(move: UnfinishedMove, reason: string): Update {
   return (state) => {
     if (!state.volumeTransfer.has(move.id)) return unchanged(undefined);
     const outcome = cancelTransfer(move.id, reason)(state);
@@ -312,9 +304,5 @@ function addEvents(
   const replacement = undoFromVolume === undefined ? "import of" : `use of ${undoFromVolume} for`;
   const operation = from === undefined ? replacement : "move of";
   for (const volume of volumeIds.flatMap((id) => state.volume.get(id) ?? []))
-    changeSet.addEvent(transferEvent(volume, type, `${operation} volume ${volume.name}: ${text}`));
-}
-
-export function transferEvent({ id, name }: Volume, type: string, message: string): EventDraft {
-  return { type, subject: { kind: "volume", id, name }, message };
+    changeSet.addEvent(eventOf(type, volume, `${operation} volume ${volume.name}: ${text}`));
 }

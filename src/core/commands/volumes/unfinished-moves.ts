@@ -3,21 +3,21 @@
 // the target node is back, the data becomes "replaced data": a separate volume that the user can inspect or delete.
 // The first sync of a volume replica (a standby copy) is treated alike if its source node was given up. Pure.
 
-import { clusterOf } from "../../facts/nodes.ts";
+import { clusterOf, putCluster } from "../../facts/nodes.ts";
 import { isAbandonedFirstCopy } from "../../facts/volume-replicas.ts";
 import { nodeSupports } from "../../model/features.ts";
 import { asId, type VolumeId } from "../../model/ids.ts";
 import type { Change } from "../../model/records.ts";
 import type { UnfinishedMove } from "../../model/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { outcomeOf, unchanged, type Update } from "../command.ts";
 import { copyOn, pinOf } from "../../facts/copies.ts";
 
 /**
  * Removes a replica whose source node was given up before the first sync was complete. Protects the replica's staging
  * volumes (the temporary volumes that received the data) from deletion.
  */
-export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): (state: State) => CommandOutcome<void> {
+export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): Update {
   return (state) => {
     const replica = state.volumeReplica.get(id);
     if (replica === undefined || !isAbandonedFirstCopy(replica)) return unchanged(undefined);
@@ -30,22 +30,22 @@ export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): (state: St
     const changes: Change[] = [{ op: "delete", kind: "volumeReplica", id }];
     if (canKeep && volumeIds.length > 0)
       changes.push(addUnfinishedMove(state, { id: moveId, volumeIds, to, staging: "copying" }));
-    return { ...unchanged(undefined), changes };
+    return outcomeOf(undefined, changes);
   };
 }
 
 export function addUnfinishedMove(state: State, move: UnfinishedMove): Change {
   const cluster = clusterOf(state);
   const record = { ...cluster, unfinishedMoves: [...(cluster.unfinishedMoves ?? []), move] };
-  return { op: "put", kind: "cluster", record };
+  return putCluster(record);
 }
 
 /** Deletes the move's record. Call this once the data has become replaced data, or the target node was removed. */
-export function forgetUnfinishedMove(id: UnfinishedMove["id"]): (state: State) => CommandOutcome<void> {
+export function forgetUnfinishedMove(id: UnfinishedMove["id"]): Update {
   return (state) => {
     const { unfinishedMoves = [], ...cluster } = clusterOf(state);
     const others = unfinishedMoves.filter((move) => move.id !== id);
     const record = others.length === 0 ? cluster : { ...cluster, unfinishedMoves: others };
-    return { ...unchanged(undefined), changes: [{ op: "put", kind: "cluster", record }] };
+    return outcomeOf(undefined, [putCluster(record)]);
   };
 }

@@ -13,13 +13,13 @@ import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { checkComesBackTogether } from "../../volumes/same-moment.ts";
 import { ChangeSet } from "../change-set.ts";
-import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
+import { type Command, type CommandContext, type CommandOutcome, eventOf, unchanged } from "../command.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { sameMomentOf, volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { putNewImport } from "./volume-transfers.ts";
-import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volume-users.ts";
+import { isMountedOnlyGlobally, servicesMounting } from "../../facts/volume-users.ts";
 import { switchData } from "./volumes.ts";
 import { cancelDeletionOn, checkNoPendingDeletion } from "./delayed-deletions.ts";
 
@@ -183,8 +183,7 @@ function useOldCopy(
     const { id, name } = volumeToSwitch;
     if (volumeReplicaOf(state, id)?.stagedAtMs !== undefined && volumeReplicaOf(state, id)?.nodeId === node.id)
       throw new DavitError("unavailable", `${prefix}: a newer copy is replacing it`, { hint: "try again in a moment" });
-    for (const change of cancelDeletionOn(state, name, { nodeId: node.id, isConnected: true }, prefix))
-      changeSet.addChange(change);
+    changeSet.addChanges(cancelDeletionOn(state, name, { nodeId: node.id, isConnected: true }, prefix));
     switchData(state, changeSet, volumeToSwitch, {
       targetNodeId: node.id,
       generation: newId(),
@@ -195,7 +194,7 @@ function useOldCopy(
         dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
     });
     const message = `volume ${name} is used on ${node.name} from now on; its old data stays until you run davit volume prune`;
-    changeSet.addEvent({ type: "volume.located", subject: { kind: "volume", id, name }, message });
+    changeSet.addEvent(eventOf("volume.located", { id, name }, message));
   }
   return changeSet.finish(volume);
 }
@@ -217,18 +216,11 @@ function useReplacedData(
   const blockReason = volumeBlockReason(state, volume);
   if (blockReason !== undefined)
     throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
-  const users = [...state.service.values()].filter((service) => mountsVolume(state, service, replaced));
-  if (users.length > 0)
-    throw new DavitError(
-      "in_use",
-      `${prefix}: it is used by ${users
-        .map((service) => service.name)
-        .sort()
-        .join(", ")}`,
-      {
-        hint: "first remove those services with davit service rm. The data stays",
-      },
-    );
+  const userNames = servicesMounting(state, replaced).map(({ name }) => name);
+  if (userNames.length > 0)
+    throw new DavitError("in_use", `${prefix}: it is used by ${userNames.sort().join(", ")}`, {
+      hint: "first remove those services with davit service rm. The data stays",
+    });
   checkNotPaused(state, { volume, node }, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   const { id, name } = volume;
@@ -246,6 +238,6 @@ function useReplacedData(
     }),
   );
   const message = `volume ${name} gets the data of ${replaced.name} back on ${node.name}`;
-  changeSet.addEvent({ type: "volume.importing", subject: { kind: "volume", id, name }, message });
+  changeSet.addEvent(eventOf("volume.importing", { id, name }, message));
   return changeSet.finish(volume);
 }

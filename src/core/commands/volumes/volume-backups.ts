@@ -15,14 +15,16 @@ import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
-import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
-import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
+import type { State, World } from "../../model/world.ts";
+import { type Command, type CommandContext, type CommandOutcome, outcomeOf, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { unclaimedVolume } from "./backup-sources.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataSource, resolveImportTarget } from "./volume-transfers.ts";
 import { abandonVolumeData } from "./volumes.ts";
+import { putBackupRecord } from "../../backups/ownership.ts";
+import { stateAfter } from "../../model/draft-state.ts";
 
 type BackupCommandInput = { readonly ref: string; readonly worldOf: (state: State) => World };
 
@@ -119,9 +121,7 @@ export function restoreNewVolume(input: RestoreInput & { readonly source: Backup
     const changeSet = new ChangeSet();
     changeSet.create("volume", unclaimedVolume(input.ref, context.newId(), context.nowMs));
     const { changes } = changeSet.finish(undefined);
-    const next = copyState(state);
-    applyChanges(next, changes);
-    const outcome = restoreVolume({ ...input, node })(next, context);
+    const outcome = restoreVolume({ ...input, node })(stateAfter(state, changes), context);
     return { ...outcome, changes: [...changes, ...outcome.changes] };
   };
 }
@@ -210,9 +210,7 @@ function nothingToCancelError(state: State, { id, name }: Volume): DavitError {
 function withoutBrokenMove(state: State, { id }: Volume, { isConnected }: Pick<RestoreInput, "isConnected">): State {
   const transfer = transferOf(state, id);
   if (transfer?.from === undefined || isConnected(transfer.from)) return state;
-  const next = copyState(state);
-  next.volumeTransfer.delete(transfer.id);
-  return next;
+  return stateAfter(state, [{ op: "delete", kind: "volumeTransfer", id: transfer.id }]);
 }
 
 /** Marks the volume's data on all other nodes as stale. Returns the changes, the events and the resulting state. */
@@ -226,9 +224,7 @@ export function abandonDataOnOtherNodes(
   if (dataNodesOf(state.volumePin.get(id)).every((nodeId) => nodeId === node))
     return { state, changes: [], events: [] };
   const { changes, events } = abandonVolumeData({ ref: id, node, isConnected, verb: "restore" })(state, context);
-  const next = copyState(state);
-  applyChanges(next, changes);
-  return { state: next, changes, events };
+  return { state: stateAfter(state, changes), changes, events };
 }
 
 /** A run with a higher priority replaces the current run. */
@@ -258,7 +254,6 @@ function requestRun(
             : `wait until it finishes: davit volume inspect ${volume.name}`,
       });
   }
-  const changeSet = new ChangeSet();
   const overtakesBackup = activeRun?.kind === "backup" && run.snapshot === "latest" && run.source === undefined;
   const latest = overtakesBackup ? (before.newerBackup ?? before.lastBackup) : undefined;
   const request = {
@@ -267,8 +262,7 @@ function requestRun(
     ...(latest && { latestAtRequest: latest.snapshot }),
   };
   const record: VolumeBackup = { ...before, run: { ...request, ...run } };
-  changeSet.addChange({ op: "put", kind: "volumeBackup", record });
-  return changeSet.finish(volume);
+  return outcomeOf(volume, [putBackupRecord(record)]);
 }
 
 /**

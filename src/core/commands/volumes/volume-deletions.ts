@@ -9,7 +9,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { mayHaveDataOf } from "../../facts/volume-users.ts";
 
@@ -142,45 +142,34 @@ export function removeNodeFromDeletion(
 }
 
 /** Records that a node no longer has data of a removed volume. `hadData` is true if there was data to delete. */
-export function recordDataDeleted(
-  volume: string,
-  nodeId: NodeId,
-  hadData: boolean,
-): (state: State) => CommandOutcome<void> {
+export function recordDataDeleted(volume: string, nodeId: NodeId, hadData: boolean): Update {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     if (deletion === undefined) return unchanged(undefined);
     const changeSet = new ChangeSet();
-    for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
+    changeSet.addChanges(removeNodeFromDeletion(deletion, nodeId));
     if (hadData)
-      changeSet.addEvent({
-        type: "volume.data_deleted",
-        subject: { kind: "volume", id: volume, name: volume },
-        message: `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`,
-      });
+      changeSet.addEvent(
+        eventOf(
+          "volume.data_deleted",
+          { id: volume, name: volume },
+          `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`,
+        ),
+      );
     return changeSet.finish(undefined);
   };
 }
 
 /** Records why the data of a removed volume could not be deleted. */
-export function recordDeletionFailure(
-  volume: string,
-  nodeId: NodeId,
-  failure: string,
-): (state: State) => CommandOutcome<void> {
+export function recordDeletionFailure(volume: string, nodeId: NodeId, failure: string): Update {
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     const target = deletion?.targets.find((entry) => entry.nodeId === nodeId);
     if (deletion === undefined || target === undefined || target.failure === failure) return unchanged(undefined);
     const targets = deletion.targets.map((entry) => (entry === target ? { ...target, failure } : entry));
-    const changeSet = new ChangeSet();
-    for (const change of putDeletion({ ...deletion, targets })) changeSet.addChange(change);
-    changeSet.addEvent({
-      type: "volume.data_kept",
-      subject: { kind: "volume", id: volume, name: volume },
-      message: `${describeData(state, volume)} cannot be deleted on ${nodeName(state, nodeId)}: ${failure}`,
-    });
-    return changeSet.finish(undefined);
+    const message = `${describeData(state, volume)} cannot be deleted on ${nodeName(state, nodeId)}: ${failure}`;
+    const event = eventOf("volume.data_kept", { id: volume, name: volume }, message);
+    return outcomeOf(undefined, putDeletion({ ...deletion, targets }), [event]);
   };
 }
 

@@ -26,9 +26,9 @@ import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../mode
 import type { State, World } from "../../model/world.ts";
 import { mayRunOn } from "../../facts/node-constraints.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
-import { type CommandOutcome, unchanged } from "../command.ts";
+import { eventOf, unchanged, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { mountsVolume } from "../../facts/volume-users.ts";
+import { mountsVolume, servicesMounting } from "../../facts/volume-users.ts";
 import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
 import { volumeGroupOf } from "../../volumes/volume-groups.ts";
 import { observe } from "../../volumes/observe.ts";
@@ -91,8 +91,7 @@ function hasLostSourceOfFirstCopy({ volumePin }: State, replica: VolumeReplica):
  * their replica, so that the replica is still complete when their stack is deployed again.
  */
 function replicaGroupOf(state: State, volume: Volume, primaryNodeId: NodeId): readonly Volume[] {
-  const isUnused = (member: Volume): boolean =>
-    ![...state.service.values()].some((service) => mountsVolume(state, service, member));
+  const isUnused = (member: Volume): boolean => servicesMounting(state, member).length === 0;
   if (!isUnused(volume)) return volumeGroupOf(state, volume, primaryNodeId);
   return (volumeReplicaOf(state, volume.id)?.volumeIds ?? [volume.id])
     .flatMap((id) => state.volume.get(id) ?? [])
@@ -242,13 +241,11 @@ export function nextReplicaAction(world: World, replica: VolumeReplica, nowMs: n
   return isDue ? { kind: "copy", from: primaryNodeId } : { kind: "wait" };
 }
 
-type ReplicaCommand = (state: State) => CommandOutcome<void>;
-
 /** Updates the record, but only if it still refers to the same volumes on the same node. */
 function updateReplica(
   replica: VolumeReplica,
   change: (existing: VolumeReplica, changeSet: ChangeSet, state: State) => VolumeReplica,
-): ReplicaCommand {
+): Update {
   return (state) => {
     const existing = state.volumeReplica.get(replica.id);
     const isDifferent = existing?.nodeId !== replica.nodeId || !deepEqual(existing.volumeIds, replica.volumeIds);
@@ -265,11 +262,7 @@ function updateReplica(
  * Records that all changes up to `atMs` are staged on the replica's node. `histories` are the records that identify
  * each source volume's data at that time.
  */
-export function recordReplicaStaged(
-  replica: VolumeReplica,
-  atMs: number,
-  histories?: readonly DataHistory[],
-): ReplicaCommand {
+export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories?: readonly DataHistory[]): Update {
   const historiesField = histories === undefined ? {} : { stagedHistories: histories };
   return updateReplica(replica, ({ stagedHistories: _previous, ...existing }) => ({
     ...existing,
@@ -279,7 +272,7 @@ export function recordReplicaStaged(
 }
 
 /** Records that the staged data has replaced the previous replica, which is then an inactive copy of each volume. */
-export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): ReplicaCommand {
+export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
   return updateReplica(
     replica,
     (
@@ -329,7 +322,7 @@ export type SyncFailure = {
 export function recordReplicaFailure(
   replica: VolumeReplica,
   { reason, isDiskFull, isSourceDown = false, nowMs }: SyncFailure,
-): ReplicaCommand {
+): Update {
   return updateReplica(replica, ({ failedAttempts: earlierAttempts = 0, ...existing }, changeSet, state) => {
     const report = (text: string): void => addReplicaEvents(state, changeSet, existing, "volume.copy_failed", text);
     const failedAttempts = earlierAttempts + 1;
@@ -360,10 +353,7 @@ export type ActivationFailure = {
  * starts from the staged data. The attempts continue, however, while the primary data is unavailable, because the
  * staged data is then the newest copy.
  */
-export function recordActivationFailure(
-  replica: VolumeReplica,
-  { reason, nowMs, worldOf }: ActivationFailure,
-): ReplicaCommand {
+export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs, worldOf }: ActivationFailure): Update {
   return (state) => {
     const primaryNodeId = primaryNodeOf(state, replica);
     const isPrimaryDataAvailable =
@@ -407,10 +397,6 @@ function addReplicaEvents(
   const node = state.node.get(nodeId)?.name ?? "a removed node";
   for (const id of volumeIds) {
     const name = state.volume.get(id)?.name ?? id;
-    changeSet.addEvent({
-      type,
-      subject: { kind: "volume", id, name },
-      message: `copy of volume ${name} on ${node} ${text}`,
-    });
+    changeSet.addEvent(eventOf(type, { id, name }, `copy of volume ${name} on ${node} ${text}`));
   }
 }

@@ -21,12 +21,11 @@ import type { Change, Node, Volume } from "../../model/records.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { bestNodeFor, partnerProblem, targetNodeProblem } from "../../place/volume-move.ts";
-import { type Command, type CommandOutcome, unchanged } from "../command.ts";
-import { isMountedByGlobalService, mountsVolume } from "../../facts/volume-users.ts";
-import { ChangeSet } from "../change-set.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../command.ts";
+import { isMountedByGlobalService, servicesMounting } from "../../facts/volume-users.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { cancelTransfer, endMoveAndKeepData, transferEvent, type WorldOf } from "./transfer-stages.ts";
+import { cancelTransfer, endMoveAndKeepData, type WorldOf } from "./transfer-stages.ts";
 import { volumeGroupOf } from "../../volumes/volume-groups.ts";
 import { checkNoPendingDeletion } from "./delayed-deletions.ts";
 
@@ -83,17 +82,10 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
       to: targetNode.id,
       startedAtMs: nowMs,
     };
-    const changeSet = new ChangeSet();
-    changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
     const names = volumes.map(({ name }) => name).join(", ");
-    changeSet.addEvent(
-      transferEvent(
-        volume,
-        "volume.moving",
-        `${names}: the data is copied from ${sourceNode.name} to ${targetNode.name}`,
-      ),
-    );
-    return changeSet.finish(volume);
+    const message = `${names}: the data is copied from ${sourceNode.name} to ${targetNode.name}`;
+    const event = eventOf("volume.moving", volume, message);
+    return outcomeOf(volume, [{ op: "put", kind: "volumeTransfer", record }], [event]);
   };
 }
 
@@ -276,9 +268,7 @@ export function resolveImportTarget(
     );
   const pin = pinOf(state, volume.id);
   const nodeIds = nodesWith(pin, "current");
-  const isGlobal = [...state.service.values()].some(
-    (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
-  );
+  const isGlobal = servicesMounting(state, volume).some(({ mode }) => mode.kind === "global");
   if (nodeIds.length > 0 && !nodeIds.includes(node.id) && !isGlobal)
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
       hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
@@ -293,7 +283,6 @@ export function importVolume(
 ): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const { volume, node } = resolveImportTarget(state, input);
-    const changeSet = new ChangeSet();
     const record: VolumeTransfer = {
       id: newId(),
       volumeIds: [volume.id],
@@ -301,11 +290,9 @@ export function importVolume(
       startedAtMs: nowMs,
       ...fields,
     };
-    changeSet.addChange(putNewImport(state, record));
-    changeSet.addEvent(
-      transferEvent(volume, "volume.importing", `new data of volume ${volume.name} has arrived on ${node.name}`),
-    );
-    return changeSet.finish(volume);
+    const message = `new data of volume ${volume.name} has arrived on ${node.name}`;
+    const event = eventOf("volume.importing", volume, message);
+    return outcomeOf(volume, [putNewImport(state, record)], [event]);
   };
 }
 

@@ -24,11 +24,11 @@ import type { Node, Service, Task, Volume } from "../../model/records.ts";
 import { isNodeLocalVolume } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { stepToChanges } from "../../plan/step.ts";
-import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../command.ts";
 import {
   isMountedOnlyGlobally,
   isSharedWithGlobalService,
-  mountsVolume,
+  servicesMounting,
   servicesWithOldTasksUsing,
 } from "../../facts/volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
@@ -52,8 +52,8 @@ import { cancelDeletionOn } from "./delayed-deletions.ts";
 export function removeVolume(ref: string, withData = false): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = findByNameOrId("volume", state.volume.values(), ref);
-    const mountingServices = [...state.service.values()]
-      .filter((service) => mountsVolume(state, service, volume) && isNeededAtCurrentScale(service, volume))
+    const mountingServices = servicesMounting(state, volume)
+      .filter((service) => isNeededAtCurrentScale(service, volume))
       .map((service) => service.name);
     if (mountingServices.length > 0) {
       throw new DavitError(
@@ -81,8 +81,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
       });
     const changeSet = new ChangeSet();
     for (const volumeToRemove of volumes) removeSingleVolume(state, changeSet, volumeToRemove, withData, nowMs);
-    if (!withData || volume.external)
-      for (const change of recordRemovedVolumesWithData(state, volumes)) changeSet.addChange(change);
+    if (!withData || volume.external) changeSet.addChanges(recordRemovedVolumesWithData(state, volumes));
     return changeSet.finish(volume);
   };
 }
@@ -101,7 +100,7 @@ function volumesToRemove(state: State, volume: Volume): readonly Volume[] {
   const removesTemplate =
     templateVolume !== undefined &&
     perReplicaVolumesOf(state, templateVolume).length === 1 &&
-    ![...state.service.values()].some((service) => mountsVolume(state, service, templateVolume));
+    servicesMounting(state, templateVolume).length === 0;
   return [volume, ...perReplicaVolumesOf(state, volume), ...(removesTemplate ? [templateVolume] : [])];
 }
 
@@ -118,14 +117,10 @@ function removeSingleVolume(
   if (withData && !volume.external) {
     const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(state, volume, nowMs);
     throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, outdatedNodeNames);
-    for (const change of changes) changeSet.addChange(change);
+    changeSet.addChanges(changes);
     consequence = deletingNodeNames.length === 0 ? "it had no data" : describeDeletion(volume, deletingNodeNames);
   }
-  changeSet.addEvent({
-    type: "volume.removed",
-    subject: { kind: "volume", id: volume.id, name: volume.name },
-    message: `volume ${volume.name} removed: ${consequence}`,
-  });
+  changeSet.addEvent(eventOf("volume.removed", volume, `volume ${volume.name} removed: ${consequence}`));
 }
 
 /**
@@ -140,8 +135,7 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     const { wasResetToEmpty, ...withoutFlag } = stored;
     const pin = onlyNodeId === undefined ? withoutFlag : stored;
     const oldNodeIds = oldDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
-    if (oldNodeIds.length === 0)
-      return { ...unchanged(volume), changes: wasResetToEmpty === true ? [putPin(pin)] : [] };
+    if (oldNodeIds.length === 0) return outcomeOf(volume, wasResetToEmpty === true ? [putPin(pin)] : []);
     checkStaleDataIsSafeToDelete(state, volume);
     checkNoRunningTask(state, volume, oldNodeIds);
     const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(state, volume, new Set(oldNodeIds), nowMs);
@@ -151,12 +145,9 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     const next = discard(pin, "inactive", oldNodeIds);
     const record = holdersOf(next).length > 0 ? next : ({ id: pin.id, copies: [], hasReplacedData: true } as const);
     changeSet.addChange({ op: "put", kind: "volumePin", record });
-    for (const change of changes) changeSet.addChange(change);
-    changeSet.addEvent({
-      type: "volume.old_copies_removed",
-      subject: { kind: "volume", id: volume.id, name: volume.name },
-      message: `old data of volume ${volume.name} on ${deletingNodeNames.join(", ")} is marked for deletion`,
-    });
+    changeSet.addChanges(changes);
+    const message = `old data of volume ${volume.name} on ${deletingNodeNames.join(", ")} is marked for deletion`;
+    changeSet.addEvent(eventOf("volume.old_copies_removed", volume, message));
     return changeSet.finish(volume);
   };
 }
@@ -274,14 +265,11 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
         isKnownToHaveData: false,
         isPartOfRestore: verb === "restore",
       });
-    for (const change of cancellations) changeSet.addChange(change);
+    changeSet.addChanges(cancellations);
     const consequence =
       node === undefined ? "its services start with an empty volume" : `it is used on ${node.name} from now on`;
-    changeSet.addEvent({
-      type: "volume.forgotten",
-      subject: { kind: "volume", id: volume.id, name: volume.name },
-      message: `data of volume ${volume.name} given up: ${consequence}${cancellations.length === 0 ? "" : "; the deletion there is cancelled"}`,
-    });
+    const message = `data of volume ${volume.name} given up: ${consequence}${cancellations.length === 0 ? "" : "; the deletion there is cancelled"}`;
+    changeSet.addEvent(eventOf("volume.forgotten", volume, message));
     return changeSet.finish(volume);
   };
 }
@@ -302,9 +290,9 @@ function abandonSeparateData(state: State, volume: Volume, node: Node): CommandO
   const isRestoredHere = (state.volumeBackup.get(id)?.run?.nodeId ?? node.id) === node.id;
   const backupState = isRestoredHere ? endRestore(state, changeSet, volume) : state;
   if ((state.volumeBackup.get(id)?.lastBackup?.origin?.nodeId ?? node.id) === node.id)
-    for (const change of releaseBackupRepositories(backupState, id)) changeSet.addChange(change);
+    changeSet.addChanges(releaseBackupRepositories(backupState, id));
   const message = `data of volume ${name} on ${node.name} given up; the other nodes keep theirs`;
-  changeSet.addEvent({ type: "volume.forgotten", subject: { kind: "volume", id, name }, message });
+  changeSet.addEvent(eventOf("volume.forgotten", { id, name }, message));
   return changeSet.finish(volume);
 }
 
@@ -330,8 +318,7 @@ export function stopTasksOnNodes(
   for (const { id: taskId, nodeId, desired } of tasksThatFollowData(state, volume)) {
     if (nodeId === undefined || !isStale(nodeId) || desired !== "running") continue;
     const reason = `the data of ${volume.name} there was given up`;
-    for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state))
-      changeSet.addChange(change);
+    changeSet.addChanges(stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state));
   }
 }
 
@@ -405,7 +392,7 @@ export function switchData(
   const backupChanges = isKnownToHaveData
     ? clearBackupRefusal(backupState, volume.id)
     : releaseBackupRepositories(backupState, volume.id);
-  for (const change of backupChanges) changeSet.addChange(change);
+  changeSet.addChanges(backupChanges);
   stopTasksOnOtherNodes(state, changeSet, volume, targetNodeId, nowMs);
 }
 
