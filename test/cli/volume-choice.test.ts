@@ -145,6 +145,27 @@ test("scaling up and deploying both warn about a replica's data that `volume rm 
   expect(cli.stderr).toContain(`warning: ${warning}`);
 });
 
+test("a replica that returns waits for the node on which `volume rm --keep-data` left its data", async () => {
+  const { backend, client } = await serveShop();
+  const cli = new Harness({ client });
+  const db = withPerReplicaVolumes(serviceOf("ring", "db", { replicas: 1, volume: "ring_data" }));
+  const nodes = async () => (await client("GET /v1/volumes/{ref}", { ref: "ring_data.1" })).nodes;
+  const run = async (command: string) => {
+    expect(await cli.run(...command.split(" ")), cli.stderr).toBe(0);
+    backend.run(60_000);
+  };
+  await deploy(client, stackOf("ring", [db]));
+  backend.run(60_000);
+  const [home] = await nodes();
+  await run("scale ring_db=0 --detach");
+  await run("volume rm ring_data.1 --keep-data");
+  await run(`node pause ${home}`);
+  await run("scale ring_db=1 --detach");
+  expect(await nodes()).toEqual([]);
+  await run(`node activate ${home}`);
+  expect(await nodes()).toEqual([home]);
+});
+
 test("`service rollback` warns if the earlier version mounts another volume", async () => {
   const { backend, client } = await serveShop();
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_v2" })]));

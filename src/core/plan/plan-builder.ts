@@ -61,16 +61,18 @@ export class PlanBuilder {
     const { nowMs } = this.view;
     const version = this.view.requireVersion(service.id, input.version);
     const base = this.#newTask(snapshot, input);
+    // The placement must know the new volumes, because a node may have data under their names.
+    const volumes = this.view.newVolumes(base, this.#newId);
     const placement: Placement | Wait =
       input.waitReason === undefined
         ? this.#place(service, { ...base, ...nodeRestriction(input.targetNode) }, version, input.nodesToAvoid)
         : input.waitReason;
     if (!("placed" in placement)) {
-      this.#addCreateStep({ ...base, ...waitFields(placement) }, input.reason);
+      this.#addCreateStep({ ...base, ...waitFields(placement) }, input.reason, volumes);
       return;
     }
     const task: Task = { ...base, ...placement.placed, ...this.#fencingTokenField(version), assignedAtMs: nowMs };
-    this.#addCreateStep(task, input.reason);
+    this.#addCreateStep(task, input.reason, volumes);
     this.#allocate(service, task, placement.placed.nodeId);
   }
 
@@ -78,8 +80,7 @@ export class PlanBuilder {
     return spec.template.onLeaseLost === "stop" ? { fencingToken: this.view.fencingToken } : {};
   }
 
-  #addCreateStep(task: Task, reason: string): void {
-    const volumes = this.view.newVolumes(task, this.#newId);
+  #addCreateStep(task: Task, reason: string, volumes = this.view.newVolumes(task, this.#newId)): void {
     this.steps.push({ kind: "create", task, reason, ...(volumes.length === 0 ? {} : { volumes }) });
   }
 
