@@ -22,49 +22,20 @@ import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import { readContexts } from "./clusters/saved-contexts.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
 import { type CliContext, printInfo } from "./context.ts";
+import { repeatableFlag, stringFlag } from "./flags.ts";
 import type { BundleResult } from "./function/bundle.ts";
 import { type DeployedForms, findDeployedForms, loadInDeployedForms } from "./function/compose-form.ts";
 import { identifyProject } from "./project/identity.ts";
 
 export const COMPOSE_FLAGS = {
-  file: {
-    kind: "parsed",
-    parse: String,
-    variadic: true,
-    optional: true,
-    brief: "Compose file; later files override earlier ones; - reads standard input (default: compose.yaml)",
-    placeholder: "FILE",
-  },
-  name: {
-    kind: "parsed",
-    parse: String,
-    optional: true,
-    brief: "the stack's name; overrides the name in the file",
-    placeholder: "NAME",
-  },
-  envFile: {
-    kind: "parsed",
-    parse: String,
-    variadic: true,
-    optional: true,
-    brief: "file with variables for the Compose files (default: .env next to the first one)",
-    placeholder: "FILE",
-  },
-  profile: {
-    kind: "parsed",
-    parse: String,
-    variadic: true,
-    optional: true,
-    brief: "activate this profile; * activates all",
-    placeholder: "NAME",
-  },
-  projectDirectory: {
-    kind: "parsed",
-    parse: String,
-    optional: true,
-    brief: "base directory for relative paths (default: directory of the first file)",
-    placeholder: "DIR",
-  },
+  file: repeatableFlag(
+    "FILE",
+    "Compose file; later files override earlier ones; - reads standard input (default: compose.yaml)",
+  ),
+  name: stringFlag("NAME", "the stack's name; overrides the name in the file"),
+  envFile: repeatableFlag("FILE", "file with variables for the Compose files (default: .env next to the first one)"),
+  profile: repeatableFlag("NAME", "activate this profile; * activates all"),
+  projectDirectory: stringFlag("DIR", "base directory for relative paths (default: directory of the first file)"),
 } as const;
 export type ComposeFlags = {
   readonly file?: readonly string[];

@@ -6,6 +6,7 @@ import { DavitError } from "../core/model/errors.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import { describeCluster, isNamedOrRemote } from "./clusters/choose-cluster.ts";
 import type { ClusterSelection } from "./clusters/cluster-selection.ts";
+import { booleanFlag } from "./flags.ts";
 import { toSafeJson } from "./render/sanitize.ts";
 import type { DavitClient } from "../client/types.ts";
 import type { Restorer } from "../ports/restorer.ts";
@@ -140,10 +141,6 @@ export function delay(context: CliContext, delayMs: number, signal?: AbortSignal
 }
 
 /** The --json flag of commands that show something. */
-export const JSON_FLAG = { kind: "boolean", brief: "print JSON", default: false } as const;
+export const JSON_FLAG = booleanFlag("print JSON");
 /** The --json flag of commands that always print JSON, so that scripts can use it everywhere. */
-export const ALWAYS_JSON_FLAG = {
-  kind: "boolean",
-  brief: "no effect: the output is always JSON",
-  default: false,
-} as const;
+export const ALWAYS_JSON_FLAG = booleanFlag("no effect: the output is always JSON");

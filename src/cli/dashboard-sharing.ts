@@ -10,6 +10,7 @@ import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { parseDuration } from "./durations.ts";
+import { booleanFlag, parsedFlag, stringFlag } from "./flags.ts";
 import { waitForOperation } from "./poll.ts";
 import { singleRefArgument } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
@@ -35,13 +36,7 @@ const dashboardEnable = buildCommand<EnableFlags, [string], CliContext>({
         optional: true,
         brief: "source of the certificate, as for routes (default: auto)",
       },
-      certificate: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "use this certificate from davit certificate add",
-        placeholder: "NAME",
-      },
+      certificate: stringFlag("NAME", "use this certificate from davit certificate add"),
       timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "2m", placeholder: "TIME" },
     },
   },
@@ -138,21 +133,9 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
         optional: true,
         brief: "role of a new token (default: viewer)",
       },
-      stack: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "the only stack that a new token can deploy; see also --confined",
-        placeholder: "NAME",
-      },
-      confined: { kind: "boolean", brief: "a new token sees only its stack, and needs grants", default: false },
-      expires: {
-        kind: "parsed",
-        parse: parseLifetimeSeconds,
-        optional: true,
-        brief: "how long a new token is valid (default: 90d)",
-        placeholder: "TIME",
-      },
+      stack: stringFlag("NAME", "the only stack that a new token can deploy; see also --confined"),
+      confined: booleanFlag("a new token sees only its stack, and needs grants"),
+      expires: parsedFlag("TIME", parseLifetimeSeconds, "how long a new token is valid (default: 90d)"),
       linkExpires: {
         kind: "parsed",
         parse: parseLifetimeSeconds,

@@ -4,6 +4,7 @@ import { buildCommand, buildRouteMap } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "./context.ts";
 import { DASHBOARD_SHARING_COMMANDS } from "./dashboard-sharing.ts";
+import { booleanFlag, parsedFlag } from "./flags.ts";
 
 type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
 
@@ -15,14 +16,8 @@ const dashboardOpen = buildCommand<DashboardFlags, [], CliContext>({
   },
   parameters: {
     flags: {
-      port: {
-        kind: "parsed",
-        parse: parsePort,
-        optional: true,
-        brief: "port on 127.0.0.1 (default: a free one)",
-        placeholder: "PORT",
-      },
-      noOpen: { kind: "boolean", brief: "only print the link, start no browser", default: false },
+      port: parsedFlag("PORT", parsePort, "port on 127.0.0.1 (default: a free one)"),
+      noOpen: booleanFlag("only print the link, start no browser"),
     },
   },
   async func({ port = 0, noOpen }) {

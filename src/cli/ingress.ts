@@ -5,6 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
+import { booleanFlag } from "./flags.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeServiceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
@@ -76,7 +77,7 @@ TIME      time until the first byte of the response, and until its end: mean of 
         },
       ],
     },
-    flags: { nodes: { kind: "boolean", brief: "show each node on its own line", default: false }, json: JSON_FLAG },
+    flags: { nodes: booleanFlag("show each node on its own line"), json: JSON_FLAG },
   },
   async func({ nodes, json }, service) {
     const client = await this.client();
@@ -166,12 +167,8 @@ Let the balancer check /.davit/health on port 80.`,
       parameter: { parse: String, placeholder: "ADDRESS", brief: "an address or network, such as 10.0.0.2" },
     },
     flags: {
-      proxyProtocol: {
-        kind: "boolean",
-        brief: "they must send the PROXY protocol instead, also in checks",
-        default: false,
-      },
-      none: { kind: "boolean", brief: "empty the list", default: false },
+      proxyProtocol: booleanFlag("they must send the PROXY protocol instead, also in checks"),
+      none: booleanFlag("empty the list"),
       json: JSON_FLAG,
     },
   },

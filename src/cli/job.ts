@@ -8,6 +8,7 @@ import { MAX_MISSED_COUNT } from "../core/model/job.ts";
 import { optionalField } from "../core/model/optional-field.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
+import { booleanFlag, parsedFlag } from "./flags.ts";
 import { waitForOperation } from "./poll.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeJobNames } from "./refs.ts";
@@ -26,7 +27,7 @@ const jobLs = buildCommand<LsFlags, [], CliContext>({
   parameters: {
     flags: {
       stack: STACK_FLAG,
-      graph: { kind: "boolean", brief: "show which jobs run after which", default: false },
+      graph: booleanFlag("show which jobs run after which"),
       json: JSON_FLAG,
     },
   },
@@ -171,13 +172,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
     positional: singleServiceArgument("read", "JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       ...LOG_FLAGS,
-      run: {
-        kind: "parsed",
-        parse: parseRunNumber,
-        optional: true,
-        brief: "the run's number (davit job history)",
-        placeholder: "N",
-      },
+      run: parsedFlag("N", parseRunNumber, "the run's number (davit job history)"),
     },
   },
   async func(flags, ref) {
@@ -199,7 +194,7 @@ const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?:
   parameters: {
     positional,
     flags: {
-      run: { kind: "parsed", parse: parseRunNumber, optional: true, brief: "cancel only this run", placeholder: "N" },
+      run: parsedFlag("N", parseRunNumber, "cancel only this run"),
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },

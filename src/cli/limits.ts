@@ -6,6 +6,7 @@ import type { LimitsView } from "../contract/limits.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { formatAmount, LIMIT_NAMES, type LimitName, LIMITS } from "../core/model/limits.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "./context.ts";
+import { stringFlag } from "./flags.ts";
 import { renderTable } from "./render/table.ts";
 
 /** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */
@@ -22,13 +23,7 @@ export const limits = buildCommand<Flags, [], CliContext>({
   },
   parameters: {
     flags: {
-      stack: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "only this stack, or the stacks of a pattern such as 'shop-pr-*'",
-        placeholder: "STACK",
-      },
+      stack: stringFlag("STACK", "only this stack, or the stacks of a pattern such as 'shop-pr-*'"),
       tasks: limitFlag("tasks", "the replicas of all services of a stack"),
       ports: limitFlag("ports", "the published ports of a stack"),
       routes: limitFlag("routes", "the ingress routes of a stack, together with their users"),

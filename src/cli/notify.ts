@@ -9,6 +9,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
+import { booleanFlag, stringFlag } from "./flags.ts";
 import { completeChannelNames, variadicRefArgument } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { formatAge } from "../client/units.ts";
@@ -45,21 +46,9 @@ const notifyAdd = buildCommand<AddFlags, [string, string?], CliContext>({
       ],
     },
     flags: {
-      name: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "name of the channel; by default its kind",
-        placeholder: "NAME",
-      },
-      file: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "read the address from a file",
-        placeholder: "FILE",
-      },
-      replace: { kind: "boolean", brief: "change the address of an existing channel", default: false },
+      name: stringFlag("NAME", "name of the channel; by default its kind"),
+      file: stringFlag("FILE", "read the address from a file"),
+      replace: booleanFlag("change the address of an existing channel"),
       json: JSON_FLAG,
     },
   },

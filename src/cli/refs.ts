@@ -84,5 +84,6 @@ export function createCompleter(
   };
 }
 
-/** The NODE argument that most commands of nodes take. */
+/** The arguments that most commands of nodes and of volumes take. */
 export const NODE_REF = singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames);
+export const VOLUME_REF = singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames);

@@ -3,6 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
+import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeRegistryHosts } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
@@ -16,8 +17,8 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
     aliases: { u: "username" },
     positional: singleRefArgument("HOST", "host name of the registry, such as registry.example.com:5000"),
     flags: {
-      username: { kind: "parsed", parse: String, optional: true, brief: "user name", placeholder: "NAME" },
-      passwordStdin: { kind: "boolean", brief: "read the password from standard input", default: false },
+      username: stringFlag("NAME", "user name"),
+      passwordStdin: booleanFlag("read the password from standard input"),
     },
   },
   async func(flags, host) {

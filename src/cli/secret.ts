@@ -6,6 +6,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
+import { booleanFlag, stringFlag } from "./flags.ts";
 import { variadicRefArgument, singleRefArgument, completeSecretNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
@@ -32,14 +33,8 @@ const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
     },
     flags: {
       ...WAIT_FLAGS,
-      replace: { kind: "boolean", brief: "change the value of an existing secret", default: false },
-      stack: {
-        kind: "parsed",
-        parse: String,
-        placeholder: "STACK",
-        optional: true,
-        brief: "make it a secret of this stack, as a token for one stack must",
-      },
+      replace: booleanFlag("change the value of an existing secret"),
+      stack: stringFlag("STACK", "make it a secret of this stack, as a token for one stack must"),
     },
   },
   async func({ replace, stack, ...flags }, name, file) {

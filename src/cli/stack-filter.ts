@@ -1,14 +1,9 @@
 // Defines the --stack flag of list commands, and the message they print when the list is empty.
 
 import { type CliContext, printResult } from "./context.ts";
+import { stringFlag } from "./flags.ts";
 
-export const STACK_FLAG = {
-  kind: "parsed",
-  parse: String,
-  optional: true,
-  brief: "show only this stack",
-  placeholder: "NAME",
-} as const;
+export const STACK_FLAG = stringFlag("NAME", "show only this stack");
 
 /**
  * Prints a message such as "stack shop has no services". If no stack is given, prints `messageWithoutStack` instead.

@@ -5,6 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { RUNTIME_DIR } from "../ssh/paths.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
+import { booleanFlag } from "./flags.ts";
 import {
   NoLocalCoordinatorError,
   nodeWithoutCoordinator,
@@ -25,7 +26,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
   },
   parameters: {
     flags: {
-      verbose: { kind: "boolean", brief: "also show each controller with its last result", default: false },
+      verbose: booleanFlag("also show each controller with its last result"),
       json: JSON_FLAG,
     },
   },

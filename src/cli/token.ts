@@ -7,6 +7,7 @@ import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDurationMs } from "../core/model/duration.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
+import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeTokenNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
@@ -36,14 +37,11 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
         brief: "the token's role (default: viewer, or deployer with --confined)",
         optional: true,
       },
-      stack: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "the only stack that it can deploy; with --confined also a pattern such as 'shop-pr-*'",
-        placeholder: "NAME",
-      },
-      confined: { kind: "boolean", brief: "keep it away from the nodes and from other stacks", default: false },
+      stack: stringFlag(
+        "NAME",
+        "the only stack that it can deploy; with --confined also a pattern such as 'shop-pr-*'",
+      ),
+      confined: booleanFlag("keep it away from the nodes and from other stacks"),
       expires: {
         kind: "parsed",
         parse: parseLifetimeSeconds,

@@ -6,6 +6,7 @@ import type { DavitClient } from "../client/types.ts";
 import type { UsageView } from "../contract/usage.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "./context.ts";
+import { booleanFlag } from "./flags.ts";
 import { serviceParser } from "./project/short-names.ts";
 import { completeServiceNames } from "./refs.ts";
 import { LiveLines } from "./render/live.ts";
@@ -40,9 +41,9 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
       ],
     },
     flags: {
-      tasks: { kind: "boolean", brief: "also show each task", default: false },
+      tasks: booleanFlag("also show each task"),
       sort: { kind: "enum", values: USAGE_SORT_ORDERS, brief: "order of services and tasks", default: "cpu" },
-      once: { kind: "boolean", brief: "print once, even on a terminal", default: false },
+      once: booleanFlag("print once, even on a terminal"),
       json: JSON_FLAG,
     },
   },

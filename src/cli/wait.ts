@@ -8,6 +8,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
 import { parseDuration } from "./durations.ts";
+import { booleanFlag, parsedFlag } from "./flags.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { hasAttemptFailed } from "./render/tasks.ts";
@@ -47,19 +48,11 @@ const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run 
 
 /** The flags of every command that waits. */
 export const WAIT_FLAGS = {
-  detach: { kind: "boolean", brief: "do not wait", default: false },
-  timeout: {
-    kind: "parsed",
-    parse: parseDuration,
-    brief: "how long to wait (default: 5m)",
-    optional: true,
-    placeholder: "TIME",
-  },
-  waitMonitor: {
-    kind: "boolean",
-    brief: "also wait for update_config.monitor, the time in which a failing task still counts as a failed update",
-    default: false,
-  },
+  detach: booleanFlag("do not wait"),
+  timeout: parsedFlag("TIME", parseDuration, "how long to wait (default: 5m)"),
+  waitMonitor: booleanFlag(
+    "also wait for update_config.monitor, the time in which a failing task still counts as a failed update",
+  ),
 } as const;
 /**
  * The --timeout flag of commands that wait for a volume transfer. It has no default. Without the flag, the wait for the

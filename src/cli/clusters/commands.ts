@@ -4,6 +4,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connectTo, needsToken, parseHosts } from "../connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { describeCluster, findContext, isSameCluster } from "./choose-cluster.ts";
@@ -32,8 +33,8 @@ const contextAdd = buildCommand<AddFlags, [string, string], CliContext>({
       ],
     },
     flags: {
-      tokenStdin: { kind: "boolean", brief: "read a token from standard input, and save it", default: false },
-      skipCheck: { kind: "boolean", brief: "do not check that the coordinator answers", default: false },
+      tokenStdin: booleanFlag("read a token from standard input, and save it"),
+      skipCheck: booleanFlag("do not check that the coordinator answers"),
     },
   },
   async func({ tokenStdin, skipCheck }, name, host) {

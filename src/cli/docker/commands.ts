@@ -2,6 +2,7 @@
 
 import { buildCommand, buildRouteMap } from "@stricli/core";
 import type { CliContext } from "../context.ts";
+import { stringFlag } from "../flags.ts";
 
 const command = buildCommand<Record<never, never>, string[], CliContext>({
   docs: {
@@ -26,13 +27,10 @@ const serve = buildCommand<{ readonly socket?: string }, [], CliContext>({
   },
   parameters: {
     flags: {
-      socket: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "path of the socket (default: davit-docker.sock in $XDG_RUNTIME_DIR, or else in the home folder)",
-        placeholder: "PATH",
-      },
+      socket: stringFlag(
+        "PATH",
+        "path of the socket (default: davit-docker.sock in $XDG_RUNTIME_DIR, or else in the home folder)",
+      ),
     },
   },
   async func({ socket }) {

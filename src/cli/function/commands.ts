@@ -7,6 +7,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { quoteWord } from "../../core/model/shell-word.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../logs/flags.ts";
@@ -45,7 +46,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     flags: {
       ...FUNCTION_FLAGS,
       ...WAIT_FLAGS,
-      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      dryRun: booleanFlag("show the plan, change nothing"),
       json: JSON_FLAG,
     },
   },
@@ -162,7 +163,7 @@ const dev = buildCommand<DevFlags, [string], CliContext>({
         ...FUNCTION_FLAGS.schedule,
         brief: "the cron that --scheduled passes; it replaces those of a Wrangler file",
       },
-      scheduled: { kind: "boolean", brief: "call the function's 'scheduled' handler once, and exit", default: false },
+      scheduled: booleanFlag("call the function's 'scheduled' handler once, and exit"),
     },
   },
   async func(flags, file) {

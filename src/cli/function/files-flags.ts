@@ -2,7 +2,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import { START_AUTO } from "../../core/model/function-files.ts";
-import { stringFlag } from "./string-flag.ts";
+import { stringFlag } from "../flags.ts";
 
 /** Flags shared with `davit function dev`. */
 export const FILE_FLAGS = {

@@ -5,6 +5,7 @@ import { basename, dirname, extname } from "node:path";
 import type { Problem } from "../../compose/tree/node.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 import { FUNCTION_PORT } from "../../core/model/function.ts";
+import { repeatableFlag, stringFlag } from "../flags.ts";
 import {
   BACKUP_FLAGS,
   dataVolumes,
@@ -14,10 +15,6 @@ import {
   functionFileKeys,
 } from "./files-flags.ts";
 import { SCALE_FLAG_BY_KEY, SCALE_FLAGS, scaleKeyOf } from "./scale-flags.ts";
-import { stringFlag } from "./string-flag.ts";
-
-const repeatableFlag = (placeholder: string, brief: string) =>
-  ({ ...stringFlag(placeholder, brief), variadic: true }) as const;
 
 /** Flags shared with `davit function dev`. */
 export const RUN_FLAGS = {

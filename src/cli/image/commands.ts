@@ -6,19 +6,14 @@ import type { ImageView } from "../../contract/images.ts";
 import { digestHex, shortReference } from "../../core/model/image.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
+import { stringFlag } from "../flags.ts";
 import { completeImageNames, variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
 import type { PushOptions } from "./push.ts";
 
-const STACK_FLAG = {
-  kind: "parsed",
-  parse: String,
-  optional: true,
-  placeholder: "STACK",
-  brief: "limit the image to this stack (default: all stacks)",
-} as const;
+const STACK_FLAG = stringFlag("STACK", "limit the image to this stack (default: all stacks)");
 
 const push = buildCommand<PushOptions & { readonly json: boolean }, [string], CliContext>({
   docs: {
@@ -29,13 +24,7 @@ const push = buildCommand<PushOptions & { readonly json: boolean }, [string], Cl
   parameters: {
     positional: singleRefArgument("IMAGE", "name of a local image, FILE.tar, or - for standard input"),
     flags: {
-      name: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        placeholder: "NAME",
-        brief: "image name in the cluster (default: the original name)",
-      },
+      name: stringFlag("NAME", "image name in the cluster (default: the original name)"),
       stack: STACK_FLAG,
       json: JSON_FLAG,
     },

@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { SSH_FLAGS } from "../node/add.ts";
 import { variadicRefArgument } from "../refs.ts";
 import { CLUSTER_OPTION_FLAGS } from "../system/install.ts";
@@ -18,16 +19,10 @@ export const init = buildCommand<InitFlags, string[], CliContext>({
     aliases: { i: "identity", y: "yes" },
     positional: variadicRefArgument("[user@]host[:port]", "hosts of the cluster"),
     flags: {
-      name: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "name of the context (default: default)",
-        placeholder: "NAME",
-      },
-      noStandby: { kind: "boolean", brief: "add no standby coordinator", default: false },
-      dryRun: { kind: "boolean", brief: "check the hosts and show the plan, but change nothing", default: false },
-      yes: { kind: "boolean", brief: "do not ask; new host keys also need --accept-host-key", default: false },
+      name: stringFlag("NAME", "name of the context (default: default)"),
+      noStandby: booleanFlag("add no standby coordinator"),
+      dryRun: booleanFlag("check the hosts and show the plan, but change nothing"),
+      yes: booleanFlag("do not ask; new host keys also need --accept-host-key"),
       ...SSH_FLAGS,
       ...CLUSTER_OPTION_FLAGS,
     },

@@ -5,6 +5,7 @@ import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseDurationMs } from "../../core/model/duration.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
+import { booleanFlag, parsedFlag } from "../flags.ts";
 import { parseLocalTimeMs } from "../times.ts";
 
 export type LogFlags = {
@@ -28,22 +29,16 @@ const textFlag = (placeholder: string, brief: string) =>
   ({ kind: "parsed", parse: String, optional: true, brief, placeholder }) as const;
 
 export const ACCESS_LOG_FLAGS = {
-  follow: { kind: "boolean", brief: "follow the output until Ctrl-C", default: false },
-  tail: {
-    kind: "parsed",
-    parse: parseLineCount,
-    optional: true,
-    brief: "show only the last N lines of each task; 'all' shows every line",
-    placeholder: "N",
-  },
+  follow: booleanFlag("follow the output until Ctrl-C"),
+  tail: parsedFlag("N", parseLineCount, "show only the last N lines of each task; 'all' shows every line"),
   since: textFlag(
     "TIME",
     "show only lines since this time, such as 10m (ten minutes ago), 03:00, yesterday or 2026-01-31T12:00:00Z",
   ),
-  timestamps: { kind: "boolean", brief: "show the time of each line", default: false },
-  noColor: { kind: "boolean", brief: "do not colour the names of tasks", default: false },
-  noLogPrefix: { kind: "boolean", brief: "do not show the names of tasks", default: false },
-  json: { kind: "boolean", brief: "print each line as JSON", default: false },
+  timestamps: booleanFlag("show the time of each line"),
+  noColor: booleanFlag("do not colour the names of tasks"),
+  noLogPrefix: booleanFlag("do not show the names of tasks"),
+  json: booleanFlag("print each line as JSON"),
 } as const;
 export const ACCESS_LOG_ALIASES = { f: "follow", n: "tail", t: "timestamps" } as const;
 
@@ -55,13 +50,7 @@ export const LOG_FLAGS = {
   ignoreCase: { kind: "boolean", brief: "make --grep ignore upper and lower case", optional: true, withNegated: false },
   all: { kind: "boolean", brief: "show all logs that the nodes keep", optional: true, withNegated: false },
   task: textFlag("TASK", "show only this task: its full name, its ID or the start of its ID"),
-  attempt: {
-    kind: "parsed",
-    parse: parseAttempt,
-    optional: true,
-    brief: "show only this attempt; each restart of a task is a new attempt",
-    placeholder: "N",
-  },
+  attempt: parsedFlag("N", parseAttempt, "show only this attempt; each restart of a task is a new attempt"),
 } as const;
 export const LOG_ALIASES = { ...ACCESS_LOG_ALIASES, i: "ignoreCase", a: "all" } as const;
 

@@ -7,6 +7,7 @@ import { isRetentionEnabled, type LogRetention } from "../../core/model/log-rete
 import { type CliContext, JSON_FLAG, printJson, printResult } from "../context.ts";
 import { parseDurationMs } from "../../core/model/duration.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
+import { parsedFlag } from "../flags.ts";
 
 /** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */
 const MIN_BYTES = 64 * 1024;
@@ -26,20 +27,12 @@ export const logRetentionCommand = buildCommand<RetentionFlags, [], CliContext>(
   },
   parameters: {
     flags: {
-      maxAge: {
-        kind: "parsed",
-        parse: parseAge,
-        optional: true,
-        brief: "keep a log for this long after its container was removed, such as 12h or 30d",
-        placeholder: "DURATION",
-      },
-      maxSize: {
-        kind: "parsed",
-        parse: parseSize,
-        optional: true,
-        brief: "the disk space for these logs on each node, such as 500MB or 2GB",
-        placeholder: "SIZE",
-      },
+      maxAge: parsedFlag(
+        "DURATION",
+        parseAge,
+        "keep a log for this long after its container was removed, such as 12h or 30d",
+      ),
+      maxSize: parsedFlag("SIZE", parseSize, "the disk space for these logs on each node, such as 500MB or 2GB"),
       json: JSON_FLAG,
     },
   },

@@ -10,6 +10,7 @@ import { optionalField } from "../../core/model/optional-field.ts";
 import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
+import { booleanFlag, repeatableFlag, stringFlag } from "../flags.ts";
 import { parseLabels } from "../labels.ts";
 import { isDetached } from "../poll.ts";
 import { variadicRefArgument } from "../refs.ts";
@@ -49,13 +50,11 @@ type JoinFlags = Omit<SshFlags, "sudoPasswordStdin"> & {
 
 type Flags = SshFlags & JoinFlags & { readonly json: boolean };
 
-const STRING_FLAG = { kind: "parsed", parse: String, optional: true } as const;
-
 export const SSH_FLAGS = {
-  identity: { ...STRING_FLAG, variadic: true, brief: "private key file; no other key is used", placeholder: "FILE" },
-  acceptHostKey: { kind: "boolean", brief: "accept new host keys without asking", default: false },
-  sudoPasswordStdin: { kind: "boolean", brief: "read the sudo password from standard input", default: false },
-  sshConfig: { ...STRING_FLAG, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
+  identity: repeatableFlag("FILE", "private key file; no other key is used"),
+  acceptHostKey: booleanFlag("accept new host keys without asking"),
+  sudoPasswordStdin: booleanFlag("read the sudo password from standard input"),
+  sshConfig: stringFlag("FILE", "use this file instead of ~/.ssh/config"),
 } as const;
 
 export const nodeAdd = buildCommand<Flags, string[], CliContext>({
@@ -69,31 +68,20 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
     positional: variadicRefArgument("[user@]host[:port]", "hosts to add"),
     flags: {
       ...SSH_FLAGS,
-      name: { ...STRING_FLAG, brief: "name of the node (one host only); default: its host name", placeholder: "NAME" },
-      label: { ...STRING_FLAG, variadic: true, brief: "label for the node", placeholder: "K=V" },
-      endpoint: {
-        ...STRING_FLAG,
-        brief:
-          "address that other nodes use to reach this node, if it differs from the host's address, for example behind NAT (one host only)",
-        placeholder: "HOST[:PORT]",
-      },
-      edge: {
-        kind: "boolean",
-        brief: "add a device behind NAT as an edge node (one host only); this machine must reach it and a gateway",
-        default: false,
-      },
-      site: {
-        ...STRING_FLAG,
-        brief: "with --edge: its site; default: a site with the node's name",
-        placeholder: "SITE",
-      },
-      takeOver: {
-        kind: "boolean",
-        brief:
-          "add hosts that still belong to an old davit cluster: deletes the containers of that cluster on them, keeps the volumes",
-        default: false,
-      },
-      yes: { kind: "boolean", brief: "replace a dead node of this name or address without asking", default: false },
+      name: stringFlag("NAME", "name of the node (one host only); default: its host name"),
+      label: repeatableFlag("K=V", "label for the node"),
+      endpoint: stringFlag(
+        "HOST[:PORT]",
+        "address that other nodes use to reach this node, if it differs from the host's address, for example behind NAT (one host only)",
+      ),
+      edge: booleanFlag(
+        "add a device behind NAT as an edge node (one host only); this machine must reach it and a gateway",
+      ),
+      site: stringFlag("SITE", "with --edge: its site; default: a site with the node's name"),
+      takeOver: booleanFlag(
+        "add hosts that still belong to an old davit cluster: deletes the containers of that cluster on them, keeps the volumes",
+      ),
+      yes: booleanFlag("replace a dead node of this name or address without asking"),
       json: JSON_FLAG,
     },
   },

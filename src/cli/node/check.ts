@@ -6,6 +6,7 @@ import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
+import { booleanFlag } from "../flags.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 
@@ -21,12 +22,8 @@ export const nodeCheck = buildCommand<Flags, string[], CliContext>({
   parameters: {
     positional: { kind: "array", parameter: { placeholder: "node", brief: "nodes to check", parse: String } },
     flags: {
-      all: { kind: "boolean", brief: "test the connections between all nodes", default: false },
-      throughput: {
-        kind: "boolean",
-        brief: "measure the speed, which saturates each connection for a second",
-        default: false,
-      },
+      all: booleanFlag("test the connections between all nodes"),
+      throughput: booleanFlag("measure the speed, which saturates each connection for a second"),
       json: JSON_FLAG,
     },
   },

@@ -9,8 +9,9 @@ import type { VersionView } from "../../contract/system.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Availability } from "../../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { parseLabelChanges } from "../labels.ts";
-import { variadicRefArgument, completeNodeNames, NODE_REF } from "../refs.ts";
+import { completeNodeNames, NODE_REF, variadicRefArgument } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
@@ -171,8 +172,8 @@ const nodeInspect = buildCommand<InspectFlags, [string], CliContext>({
   parameters: {
     positional: NODE_REF,
     flags: {
-      agent: { kind: "boolean", brief: "include the state that the node itself reports", default: false },
-      json: { kind: "boolean", brief: "print the unmodified API response, for scripts", default: false },
+      agent: booleanFlag("include the state that the node itself reports"),
+      json: booleanFlag("print the unmodified API response, for scripts"),
     },
   },
   async func({ agent, json }, ref) {

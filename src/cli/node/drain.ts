@@ -8,8 +8,9 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { parseDuration } from "../durations.ts";
+import { booleanFlag, parsedFlag } from "../flags.ts";
 import { waitForOperation } from "../poll.ts";
-import { completeNodeNames, singleRefArgument } from "../refs.ts";
+import { NODE_REF } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
 import {
@@ -39,26 +40,16 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
       "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
   },
   parameters: {
-    positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames),
+    positional: NODE_REF,
     flags: {
       detach: WAIT_FLAGS.detach,
       timeout: {
         ...TRANSFER_TIMEOUT_FLAG,
         brief: "how long to wait (default: 5m, and without limit for the data of --move-volumes)",
       },
-      deadline: {
-        kind: "parsed",
-        parse: parseDuration,
-        optional: true,
-        brief: "stop all tasks that are left after this time",
-        placeholder: "TIME",
-      },
-      moveVolumes: {
-        kind: "boolean",
-        brief: "first move the node's volumes to other nodes, so that their services can follow",
-        default: false,
-      },
-      yes: { kind: "boolean", brief: "do not ask", default: false },
+      deadline: parsedFlag("TIME", parseDuration, "stop all tasks that are left after this time"),
+      moveVolumes: booleanFlag("first move the node's volumes to other nodes, so that their services can follow"),
+      yes: booleanFlag("do not ask"),
     },
     aliases: { y: "yes" },
   },

@@ -4,24 +4,19 @@ import type { NodePatch, NodeView } from "../../contract/nodes.ts";
 import { formatBandwidth, parseBandwidth } from "../../core/model/bandwidth.ts";
 import { parseDuration } from "../durations.ts";
 import { formatDuration } from "../../client/units.ts";
+import { stringFlag } from "../flags.ts";
 
 export type LinkFlags = { readonly lease?: string; readonly bandwidth?: string };
 
 export const LINK_FLAGS = {
-  lease: {
-    kind: "parsed",
-    parse: String,
-    optional: true,
-    brief: "how long an edge node may be silent before it counts as lost: 15s to 1h; at first 60s",
-    placeholder: "DURATION",
-  },
-  bandwidth: {
-    kind: "parsed",
-    parse: String,
-    optional: true,
-    brief: "the limit for images, files and upgrades that an edge node is sent, such as 2mbit; 'none' removes it",
-    placeholder: "RATE",
-  },
+  lease: stringFlag(
+    "DURATION",
+    "how long an edge node may be silent before it counts as lost: 15s to 1h; at first 60s",
+  ),
+  bandwidth: stringFlag(
+    "RATE",
+    "the limit for images, files and upgrades that an edge node is sent, such as 2mbit; 'none' removes it",
+  ),
 } as const;
 
 export function linkPatchOf({ lease, bandwidth }: LinkFlags): Pick<NodePatch, "leaseMs" | "bitsPerSecond"> {

@@ -4,6 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, delay, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { singleRefArgument } from "../refs.ts";
 import { JoinProgressPrinter } from "./join-progress.ts";
 
@@ -18,14 +19,11 @@ export const nodeInvite = buildCommand<InviteFlags, [string], CliContext>({
   parameters: {
     positional: singleRefArgument("NAME", "name of the new node"),
     flags: {
-      site: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "site of the node, whose nodes reach each other directly; default: a site with the node's name",
-        placeholder: "SITE",
-      },
-      revoke: { kind: "boolean", brief: "end the open invitation of this name instead", default: false },
+      site: stringFlag(
+        "SITE",
+        "site of the node, whose nodes reach each other directly; default: a site with the node's name",
+      ),
+      revoke: booleanFlag("end the open invitation of this name instead"),
       json: JSON_FLAG,
     },
   },
@@ -61,11 +59,7 @@ export const join = buildCommand<{ readonly takeOver: boolean }, [string], CliCo
   parameters: {
     positional: singleRefArgument("TOKEN", "the token from davit node invite, or - to read it from standard input"),
     flags: {
-      takeOver: {
-        kind: "boolean",
-        brief: "leave an old davit cluster: deletes the containers of that cluster, keeps the volumes",
-        default: false,
-      },
+      takeOver: booleanFlag("leave an old davit cluster: deletes the containers of that cluster, keeps the volumes"),
     },
   },
   func: joinCluster,

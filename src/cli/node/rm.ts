@@ -10,8 +10,9 @@ import { DavitError } from "../../core/model/errors.ts";
 import { checkDeletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
 import { riskToAccept } from "../../core/volumes/data-risk.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { reportDetached } from "../poll.ts";
-import { completeNodeNames, singleRefArgument } from "../refs.ts";
+import { NODE_REF } from "../refs.ts";
 import { readStandby } from "../standby/settle.ts";
 import { readRisks } from "../volume/read-risks.ts";
 import { findBoundVolumes, formatBoundVolumes, namesOf, printAffectedData } from "./bound-volumes.ts";
@@ -21,15 +22,13 @@ type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes:
 export const nodeRm = buildCommand<Flags, [string], CliContext>({
   docs: { brief: "remove a node from the cluster, and uninstall davit and its containers from the host" },
   parameters: {
-    positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames),
+    positional: NODE_REF,
     flags: {
-      force: {
-        kind: "boolean",
-        brief: "remove it even if its host does not answer; unless the host is off, its tasks then run twice",
-        default: false,
-      },
-      volumes: { kind: "boolean", brief: "also delete its volumes and their data", default: false },
-      yes: { kind: "boolean", brief: "do not ask", default: false },
+      force: booleanFlag(
+        "remove it even if its host does not answer; unless the host is off, its tasks then run twice",
+      ),
+      volumes: booleanFlag("also delete its volumes and their data"),
+      yes: booleanFlag("do not ask"),
     },
     aliases: { y: "yes" },
   },

@@ -9,6 +9,7 @@ import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endp
 import { optionalField } from "../../core/model/optional-field.ts";
 import type { SshAddress } from "../../core/model/records.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
+import { repeatableFlag, stringFlag } from "../flags.ts";
 import { NODE_REF } from "../refs.ts";
 import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
 
@@ -30,51 +31,32 @@ export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   parameters: {
     positional: NODE_REF,
     flags: {
-      address: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "new SSH address of the node",
-        placeholder: "HOST[:PORT]",
-      },
-      hostKey: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
-        placeholder: "SHA256:…",
-      },
-      name: { kind: "parsed", parse: String, optional: true, brief: "its new name", placeholder: "NAME" },
+      address: stringFlag("HOST[:PORT]", "new SSH address of the node"),
+      hostKey: stringFlag(
+        "SHA256:…",
+        "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
+      ),
+      name: stringFlag("NAME", "its new name"),
       role: {
         kind: "enum",
         values: NODE_ROLES,
         optional: true,
         brief: "the value of node.role in placement constraints; it has no other effect",
       },
-      endpoint: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "address that other nodes use to reach this node, for example behind NAT; 'none' resets it",
-        placeholder: "HOST[:PORT]",
-      },
-      generic: {
-        kind: "parsed",
-        parse: String,
-        variadic: true,
-        optional: true,
-        brief: "a generic resource that services can reserve: a number (gpu=2) or IDs (gpu=ID,ID); 'gpu-' removes it",
-        placeholder: "KIND=N|KIND=ID,ID|KIND-",
-      },
-      gateway: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "make it a gateway, which edge nodes reach at this public address and UDP port; 'none' undoes it",
-        placeholder: "HOST[:PORT]",
-      },
+      endpoint: stringFlag(
+        "HOST[:PORT]",
+        "address that other nodes use to reach this node, for example behind NAT; 'none' resets it",
+      ),
+      generic: repeatableFlag(
+        "KIND=N|KIND=ID,ID|KIND-",
+        "a generic resource that services can reserve: a number (gpu=2) or IDs (gpu=ID,ID); 'gpu-' removes it",
+      ),
+      gateway: stringFlag(
+        "HOST[:PORT]",
+        "make it a gateway, which edge nodes reach at this public address and UDP port; 'none' undoes it",
+      ),
       force: { kind: "boolean", optional: true, brief: "change a gateway even if an edge node has reached no other" },
-      site: { kind: "parsed", parse: String, optional: true, brief: "an edge node's new site", placeholder: "SITE" },
+      site: stringFlag("SITE", "an edge node's new site"),
       ...LINK_FLAGS,
     },
   },

@@ -6,6 +6,7 @@ import type { ExecQuery } from "../../client/exec.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { COMPOSE_FLAGS } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
+import { booleanFlag, repeatableFlag } from "../flags.ts";
 import { parseVariables } from "../labels.ts";
 import { variadicRefArgument } from "../refs.ts";
 import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "../service/exec.ts";
@@ -41,15 +42,8 @@ const COMMON_FLAGS = {
     brief: "require a terminal; by default the container gets one if davit runs in a terminal",
     optional: true,
   },
-  noTty: { kind: "boolean", brief: "do not allocate a terminal", default: false },
-  env: {
-    kind: "parsed",
-    parse: String,
-    variadic: true,
-    optional: true,
-    brief: "set an environment variable; with only a name, the value comes from your shell",
-    placeholder: "K=V",
-  },
+  noTty: booleanFlag("do not allocate a terminal"),
+  env: repeatableFlag("K=V", "set an environment variable; with only a name, the value comes from your shell"),
   ...PROJECT_FLAGS,
 } as const;
 const ALIASES = { i: "interactive", t: "tty", T: "noTty", e: "env", u: "user", w: "workdir" } as const;
@@ -107,11 +101,11 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
         brief: "replace the image's entrypoint",
         placeholder: "COMMAND",
       },
-      deployed: { kind: "boolean", brief: "use the service as it is deployed, not the Compose file", default: false },
-      build: { kind: "boolean", brief: "build the service's image first, as deploy --build does", default: false },
+      deployed: booleanFlag("use the service as it is deployed, not the Compose file"),
+      build: booleanFlag("build the service's image first, as deploy --build does"),
       profile: { ...COMPOSE_FLAGS.profile, hidden: true },
-      rm: { kind: "boolean", brief: "no effect: the container is always removed", default: false },
-      noDeps: { kind: "boolean", brief: "no effect: other services are never started", default: false },
+      rm: booleanFlag("no effect: the container is always removed"),
+      noDeps: booleanFlag("no effect: other services are never started"),
     },
   },
   async func(flags, name = "", ...argv) {

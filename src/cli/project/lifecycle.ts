@@ -5,6 +5,7 @@ import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { isDetached } from "../poll.ts";
 import { hasAttemptFailed } from "../render/tasks.ts";
 import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
@@ -188,8 +189,8 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
         ...STACK_RM_FLAGS.volumes,
         brief: "also remove the Compose file's volumes, and delete their data on all nodes",
       },
-      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
-      removeOrphans: { kind: "boolean", brief: "no effect: all services of the stack are removed", default: false },
+      dryRun: booleanFlag("show the plan, change nothing"),
+      removeOrphans: booleanFlag("no effect: all services of the stack are removed"),
     },
   },
   async func(flags, ...names) {

@@ -7,17 +7,12 @@ import { closestMatch } from "../../core/model/closest-match.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, findStackName } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
+import { stringFlag } from "../flags.ts";
 import { createCompleter, variadicRefArgument } from "../refs.ts";
 
 /** The flags that select the stack. */
 export const PROJECT_FLAGS = {
-  projectName: {
-    kind: "parsed",
-    parse: String,
-    optional: true,
-    brief: "the stack (default: that of the Compose file in this directory or a parent)",
-    placeholder: "STACK",
-  },
+  projectName: stringFlag("STACK", "the stack (default: that of the Compose file in this directory or a parent)"),
   file: { ...COMPOSE_FLAGS.file, brief: "Compose file that names the stack" },
   envFile: { ...COMPOSE_FLAGS.envFile, hidden: true },
   projectDirectory: { ...COMPOSE_FLAGS.projectDirectory, hidden: true },

@@ -4,6 +4,7 @@ import { buildCommand } from "@stricli/core";
 import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printJson } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { variadicRefArgument, completeStackNames } from "../refs.ts";
 import { printTasks } from "../render/tasks.ts";
 import { findProject, findServices, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
@@ -23,14 +24,8 @@ export const ps = buildCommand<Flags, string[], CliContext>({
       minimum: 0,
     },
     flags: {
-      all: { kind: "boolean", brief: "include stopped tasks", default: false },
-      node: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "show only tasks on this node",
-        placeholder: "NODE",
-      },
+      all: booleanFlag("include stopped tasks"),
+      node: stringFlag("NODE", "show only tasks on this node"),
       json: JSON_FLAG,
       ...PROJECT_FLAGS,
       projectName: { ...PROJECT_FLAGS.projectName, brief: "show only this stack" },

@@ -4,14 +4,9 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { CliContext } from "../context.ts";
+import { parsedFlag } from "../flags.ts";
 
-export const INDEX_FLAG = {
-  kind: "parsed",
-  parse: parseIndex,
-  optional: true,
-  brief: "the number of the replica",
-  placeholder: "N",
-} as const;
+export const INDEX_FLAG = parsedFlag("N", parseIndex, "the number of the replica");
 
 function parseIndex(text: string): number {
   if (!/^[1-9]\d{0,5}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a replica`);

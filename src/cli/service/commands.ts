@@ -18,6 +18,7 @@ import {
   printResult,
   printJson,
 } from "../context.ts";
+import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../flags.ts";
 import { parseVariables } from "../labels.ts";
 import { variadicServiceArgument, singleServiceArgument, serviceParser, toFullName } from "../project/short-names.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../refs.ts";
@@ -106,7 +107,7 @@ const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }
   docs: { brief: "list the tasks of services" },
   parameters: {
     positional: variadicServiceArgument("read", "SERVICE", "names or IDs"),
-    flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
+    flags: { all: booleanFlag("include stopped tasks"), json: JSON_FLAG },
   },
   async func({ all, json }, ...refs) {
     const client = await this.client();
@@ -193,24 +194,10 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
-      force: { kind: "boolean", brief: "replace the tasks even if nothing has changed", default: false },
-      image: { kind: "parsed", parse: String, optional: true, brief: "new image", placeholder: "IMAGE" },
-      envAdd: {
-        kind: "parsed",
-        parse: String,
-        variadic: true,
-        optional: true,
-        brief: "set an environment variable",
-        placeholder: "K=V",
-      },
-      envRm: {
-        kind: "parsed",
-        parse: String,
-        variadic: true,
-        optional: true,
-        brief: "remove an environment variable",
-        placeholder: "K",
-      },
+      force: booleanFlag("replace the tasks even if nothing has changed"),
+      image: stringFlag("IMAGE", "new image"),
+      envAdd: repeatableFlag("K=V", "set an environment variable"),
+      envRm: repeatableFlag("K", "remove an environment variable"),
     },
   },
   async func(flags, ref) {
@@ -244,13 +231,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     positional: singleServiceArgument("change", "SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
-      to: {
-        kind: "parsed",
-        parse: parseVersion,
-        optional: true,
-        brief: "number of the version (davit rollout history lists them)",
-        placeholder: "N",
-      },
+      to: parsedFlag("N", parseVersion, "number of the version (davit rollout history lists them)"),
     },
   },
   async func(flags, ref) {

@@ -7,6 +7,7 @@ import type { DavitClient } from "../../client/types.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { CliContext } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { toFullName } from "../project/short-names.ts";
 import { variadicRefArgument, completeServiceNames } from "../refs.ts";
 
@@ -18,10 +19,10 @@ type Flags = {
 };
 
 export const EXEC_FLAGS = {
-  interactive: { kind: "boolean", brief: "keep standard input open", default: false },
-  tty: { kind: "boolean", brief: "allocate a terminal", default: false },
-  user: { kind: "parsed", parse: String, optional: true, brief: "user that runs the command", placeholder: "USER" },
-  workdir: { kind: "parsed", parse: String, optional: true, brief: "working directory", placeholder: "DIR" },
+  interactive: booleanFlag("keep standard input open"),
+  tty: booleanFlag("allocate a terminal"),
+  user: stringFlag("USER", "user that runs the command"),
+  workdir: stringFlag("DIR", "working directory"),
 } as const;
 
 export const serviceExec = buildCommand<Flags, string[], CliContext>({

@@ -15,6 +15,7 @@ import {
   printJson,
 } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
+import { booleanFlag } from "../flags.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../project/project.ts";
 import { confirmFolderStack } from "../project/other-project.ts";
 import { variadicRefArgument, singleRefArgument, completeStackNames } from "../refs.ts";
@@ -54,7 +55,7 @@ const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, 
   docs: { brief: "list a stack's tasks" },
   parameters: {
     positional: singleRefArgument("STACK", "name of the stack", completeStackNames),
-    flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
+    flags: { all: booleanFlag("include stopped tasks"), json: JSON_FLAG },
   },
   async func({ all, json }, stack) {
     const client = await this.client();
@@ -70,8 +71,8 @@ export type StackRmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: 
 export const STACK_RM_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: WAIT_FLAGS.timeout,
-  volumes: { kind: "boolean", brief: "also remove the volumes, and delete their data on all nodes", default: false },
-  yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
+  volumes: booleanFlag("also remove the volumes, and delete their data on all nodes"),
+  yes: booleanFlag("do not ask for confirmation"),
 } as const;
 
 /**
@@ -139,7 +140,7 @@ export async function removeStack(
 export const ROLLBACK_FLAGS = {
   ...PROJECT_FLAGS,
   ...WAIT_FLAGS,
-  dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+  dryRun: booleanFlag("show the plan, change nothing"),
 } as const;
 export type RollbackFlags = ProjectFlags & WaitFlags & { readonly dryRun: boolean };
 
@@ -205,9 +206,9 @@ const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
     aliases: { f: "file", p: "name", q: "quiet" },
     flags: {
       ...COMPOSE_FLAGS,
-      quiet: { kind: "boolean", brief: "only check the files", default: false },
-      services: { kind: "boolean", brief: "print only the names of the services", default: false },
-      explain: { kind: "boolean", brief: "show where each value comes from", default: false },
+      quiet: booleanFlag("only check the files"),
+      services: booleanFlag("print only the names of the services"),
+      explain: booleanFlag("show where each value comes from"),
       json: {
         ...JSON_FLAG,
         brief: "print JSON with the problems, the warnings, and the specification that davit would deploy",

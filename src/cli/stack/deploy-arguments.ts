@@ -6,13 +6,10 @@ import { awaitedCompletions } from "../../core/facts/completion.ts";
 import { closestMatch } from "../../core/model/closest-match.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { ComposeResult } from "../compose-files.ts";
+import { booleanFlag } from "../flags.ts";
 
 export const COMPOSE_UP_FLAGS = {
-  noDeps: {
-    kind: "boolean",
-    brief: "with SERVICE: leave out the services that must complete before it",
-    default: false,
-  },
+  noDeps: booleanFlag("with SERVICE: leave out the services that must complete before it"),
   removeOrphans: {
     kind: "boolean",
     brief: "do not ask for confirmation when the deployment replaces all services of the stack",

@@ -14,6 +14,7 @@ import {
   readCompose,
 } from "../compose-files.ts";
 import { type CliContext, JSON_FLAG, printTargetCluster, printInfo, printResult, printJson } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { requireFunctionSupport } from "../function/find.ts";
 import { completeProjectServiceNames } from "../project/project.ts";
 import { confirmDeployment } from "../project/other-project.ts";
@@ -73,19 +74,13 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       ...COMPOSE_FLAGS,
       ...WAIT_FLAGS,
       ...COMPOSE_UP_FLAGS,
-      build: {
-        kind: "boolean",
-        brief: "build images with this machine's Docker first, and send them to the cluster or their registry",
-        default: false,
-      },
+      build: booleanFlag(
+        "build images with this machine's Docker first, and send them to the cluster or their registry",
+      ),
       expires: EXPIRES_FLAG,
-      pull: {
-        kind: "boolean",
-        brief: "update the services whose tag has a newer image in its registry",
-        default: false,
-      },
-      forceRecreate: { kind: "boolean", brief: "also replace the tasks of unchanged services", default: false },
-      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      pull: booleanFlag("update the services whose tag has a newer image in its registry"),
+      forceRecreate: booleanFlag("also replace the tasks of unchanged services"),
+      dryRun: booleanFlag("show the plan, change nothing"),
       json: JSON_FLAG,
     },
   },

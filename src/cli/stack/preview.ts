@@ -4,17 +4,15 @@ import type { DavitClient } from "../../client/types.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseDurationMs } from "../../core/model/duration.ts";
 import { supports } from "../../core/model/features.ts";
+import { parsedFlag } from "../flags.ts";
 
 const MAX_LIFETIME_MS = 365 * 86_400_000;
 
-export const EXPIRES_FLAG = {
-  kind: "parsed",
-  parse: parseLifetime,
-  optional: true,
-  brief:
-    "make a new stack a preview, which is removed with its own volumes after this time; the value 'never' keeps the stack",
-  placeholder: "TIME",
-} as const;
+export const EXPIRES_FLAG = parsedFlag(
+  "TIME",
+  parseLifetime,
+  "make a new stack a preview, which is removed with its own volumes after this time; the value 'never' keeps the stack",
+);
 
 /** Returns the value for the API: a number of seconds, or "never". Throws `invalid_input`. */
 function parseLifetime(text: string): string {

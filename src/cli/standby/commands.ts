@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { completeNodeNames, singleRefArgument } from "../refs.ts";
+import { completeNodeNames, NODE_REF } from "../refs.ts";
 import { explainBrokenConnection, installStandby, renderStandby, waitUntilSettled } from "./settle.ts";
 import { progressPrinter } from "./wait.ts";
 
@@ -15,7 +15,7 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
       "Installs davit.service on the node, with the primary's options, copies the state and the pushed images, and waits until the cluster is protected. The node gets all keys of the cluster, so root there controls the cluster. The primary must run as a service (davit install) on a machine that is a node. Run it again to repair the standby, to copy changed options, or to choose another witness.",
   },
   parameters: {
-    positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames),
+    positional: NODE_REF,
     flags: {
       witness: {
         kind: "parsed",
@@ -63,7 +63,7 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
     fullDescription:
       "Continues without the standby, then disables davit.service on the node and deletes its data. It also works if the node is gone. The cluster's keys do not change, so whoever has copied them from that node still controls the cluster.",
   },
-  parameters: { positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames) },
+  parameters: { positional: NODE_REF },
   async func(_flags, node) {
     const client = await this.client();
     const { name } = await client.removeStandby(node, progressPrinter(this, node)).catch(explainBrokenConnection);

@@ -9,6 +9,7 @@ import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
 import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { restoreData } from "../system/restore.ts";
 import { findSystemdService, isServiceActive, startService, systemctl, waitUntilReady } from "../system/service.ts";
 import { UNIT_NAME } from "../system/unit.ts";
@@ -23,8 +24,8 @@ export const takeover = buildCommand<Flags, [], CliContext>({
   },
   parameters: {
     flags: {
-      force: { kind: "boolean", brief: "take over even if the other coordinator is running", default: false },
-      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
+      force: booleanFlag("take over even if the other coordinator is running"),
+      yes: booleanFlag("do not ask for confirmation"),
     },
     aliases: { y: "yes" },
   },

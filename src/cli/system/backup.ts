@@ -7,6 +7,7 @@ import { buildCommand } from "@stricli/core";
 import type { BackupManifest } from "../../core/model/backup.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { booleanFlag } from "../flags.ts";
 import { throwIfExists, verifyBackup, saveFile } from "./backup-file.ts";
 
 type Flags = { readonly force: boolean; readonly json: boolean };
@@ -23,7 +24,7 @@ export const backup = buildCommand<Flags, [string], CliContext>({
       parameters: [{ brief: "file to write; - writes to standard output", parse: String, placeholder: "FILE" }],
     },
     flags: {
-      force: { kind: "boolean", brief: "replace the file if it exists", default: false },
+      force: booleanFlag("replace the file if it exists"),
       json: JSON_FLAG,
     },
   },

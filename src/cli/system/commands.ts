@@ -15,6 +15,7 @@ import {
   printResult,
   printJson,
 } from "../context.ts";
+import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
 import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
@@ -53,8 +54,8 @@ export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
   },
   parameters: {
     flags: {
-      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
-      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
+      dryRun: booleanFlag("show the plan, change nothing"),
+      yes: booleanFlag("do not ask for confirmation"),
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
       json: JSON_FLAG,
@@ -110,30 +111,15 @@ export const events = buildCommand<EventFlags, [], CliContext>({
   parameters: {
     aliases: { f: "follow" },
     flags: {
-      follow: { kind: "boolean", brief: "follow new events until Ctrl-C", default: false },
-      since: {
-        kind: "parsed",
-        parse: parseEventStart,
-        optional: true,
-        brief:
-          "show only events since this time, such as 12h (twelve hours ago) or 2026-01-31T12:00:00Z, or after this event number",
-        placeholder: "TIME",
-      },
-      until: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "show only events before this time",
-        placeholder: "TIME",
-      },
-      type: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "show only event types with this prefix, such as 'node.'",
-        placeholder: "TYPE",
-      },
-      json: { kind: "boolean", brief: "print each event as JSON", default: false },
+      follow: booleanFlag("follow new events until Ctrl-C"),
+      since: parsedFlag(
+        "TIME",
+        parseEventStart,
+        "show only events since this time, such as 12h (twelve hours ago) or 2026-01-31T12:00:00Z, or after this event number",
+      ),
+      until: stringFlag("TIME", "show only events before this time"),
+      type: stringFlag("TYPE", "show only event types with this prefix, such as 'node.'"),
+      json: booleanFlag("print each event as JSON"),
     },
   },
   func: showEvents,

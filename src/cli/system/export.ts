@@ -16,6 +16,7 @@ import type {
 } from "../../kubernetes/manifest.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, readCompose } from "../compose-files.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../flags.ts";
 
 type Flags = ComposeFlags & {
   readonly kubernetes: boolean;
@@ -34,9 +35,6 @@ type Flags = ComposeFlags & {
   readonly json: boolean;
 };
 
-const stringFlag = <Brief extends string, Placeholder extends string>(brief: Brief, placeholder: Placeholder) =>
-  ({ kind: "parsed", parse: String, optional: true, brief, placeholder }) as const;
-
 export const exportStack = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "convert a stack to Kubernetes manifests",
@@ -47,12 +45,8 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
     aliases: { f: "file", o: "output" },
     flags: {
       ...COMPOSE_FLAGS,
-      kubernetes: {
-        kind: "boolean",
-        brief: "export to Kubernetes (required: there is no other format)",
-        default: false,
-      },
-      namespace: { ...stringFlag("namespace of the resources", "NS"), parse: parseNamespace },
+      kubernetes: booleanFlag("export to Kubernetes (required: there is no other format)"),
+      namespace: parsedFlag("NS", parseNamespace, "namespace of the resources"),
       publish: {
         kind: "enum",
         values: ["load-balancer", "node-port", "cluster-ip"],
@@ -67,19 +61,9 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         brief: "add an Ingress rule from a host name to a service",
         placeholder: "HOST=SERVICE[:PORT]",
       },
-      ingressClass: { ...stringFlag("class of the Ingress", "CLASS"), parse: parseKubernetesName },
-      ingressTls: {
-        ...stringFlag("Secret with the certificate of the host names", "SECRET"),
-        parse: parseKubernetesName,
-      },
-      secretEnv: {
-        kind: "parsed",
-        parse: String,
-        variadic: true,
-        optional: true,
-        brief: "put this environment variable into a Secret",
-        placeholder: "NAME",
-      },
+      ingressClass: parsedFlag("CLASS", parseKubernetesName, "class of the Ingress"),
+      ingressTls: parsedFlag("SECRET", parseKubernetesName, "Secret with the certificate of the host names"),
+      secretEnv: repeatableFlag("NAME", "put this environment variable into a Secret"),
       volumeSize: {
         kind: "parsed",
         parse: parseSize,
@@ -87,15 +71,8 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         placeholder: "SIZE",
         default: "1Gi",
       },
-      storageClass: {
-        ...stringFlag("storage class of the claims (default: the cluster's)", "CLASS"),
-        parse: parseKubernetesName,
-      },
-      networkPolicies: {
-        kind: "boolean",
-        brief: "add NetworkPolicies that isolate services without a common network",
-        default: false,
-      },
+      storageClass: parsedFlag("CLASS", parseKubernetesName, "storage class of the claims (default: the cluster's)"),
+      networkPolicies: booleanFlag("add NetworkPolicies that isolate services without a common network"),
       imagePullSecret: {
         kind: "parsed",
         parse: parseKubernetesName,
@@ -104,8 +81,8 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         brief: "Secret with the login of a private registry",
         placeholder: "SECRET",
       },
-      output: stringFlag("write one file per manifest to this directory", "DIR"),
-      strict: { kind: "boolean", brief: "fail if anything cannot be converted", default: false },
+      output: stringFlag("DIR", "write one file per manifest to this directory"),
+      strict: booleanFlag("fail if anything cannot be converted"),
       json: { ...JSON_FLAG, brief: "print {manifests, notes} as JSON" },
     },
   },

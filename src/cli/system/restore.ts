@@ -8,6 +8,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import { parseStateBackupName } from "../../core/model/state-backup.ts";
 import type { RestorePreview, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
+import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
 import { throwIfOtherMemberRuns } from "../standby/other-member.ts";
 import { connectTo, withSshHint } from "../connect.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
@@ -64,38 +65,15 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
       ],
     },
     flags: {
-      from: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "restore the newest state backup on this node, instead of a file; needs the recovery key",
-        placeholder: "USER@NODE",
-      },
-      dataDir: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "data directory (default: the service's directory, or else the default of davit up)",
-        placeholder: "DIR",
-      },
-      maxSize: {
-        kind: "parsed",
-        parse: parseSize,
-        optional: true,
-        brief: "refuse a backup that unpacks to more than this (default: 1GB)",
-        placeholder: "SIZE",
-      },
-      force: {
-        kind: "boolean",
-        brief: "replace newer data, and take over the nodes from a running coordinator",
-        default: false,
-      },
-      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
-      dismiss: {
-        kind: "boolean",
-        brief: "restore nothing: end the warnings that davit status shows since the last restore",
-        default: false,
-      },
+      from: stringFlag(
+        "USER@NODE",
+        "restore the newest state backup on this node, instead of a file; needs the recovery key",
+      ),
+      dataDir: stringFlag("DIR", "data directory (default: the service's directory, or else the default of davit up)"),
+      maxSize: parsedFlag("SIZE", parseSize, "refuse a backup that unpacks to more than this (default: 1GB)"),
+      force: booleanFlag("replace newer data, and take over the nodes from a running coordinator"),
+      yes: booleanFlag("do not ask for confirmation"),
+      dismiss: booleanFlag("restore nothing: end the warnings that davit status shows since the last restore"),
       isForUp: { kind: "boolean", brief: "run as part of davit up --restore-from", default: false, hidden: true },
     },
     aliases: { y: "yes" },

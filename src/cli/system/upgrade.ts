@@ -10,6 +10,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printTargetCluster, printInfo, printResult } from "../context.ts";
+import { booleanFlag, repeatableFlag, stringFlag } from "../flags.ts";
 import { isDetached, poll } from "../poll.ts";
 import {
   checkNoEdgeNodes,
@@ -61,8 +62,6 @@ type Flags = LoginFlags & {
   readonly sudoPasswordStdin: boolean;
 };
 
-const STRING_FLAG = { kind: "parsed", parse: String, optional: true } as const;
-
 export const upgrade = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "upgrade the coordinator, then the nodes one by one, to this version of davit",
@@ -71,23 +70,14 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
   },
   parameters: {
     flags: {
-      back: { kind: "boolean", brief: "return to the version before the last upgrade", default: false },
-      dryRun: { kind: "boolean", brief: "check and show the plan, change nothing", default: false },
-      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
-      binary: { ...STRING_FLAG, brief: "the davit binary to install (default: this binary)", placeholder: "FILE" },
-      user: {
-        ...STRING_FLAG,
-        brief: "SSH user for the nodes (default: the one given to davit node add)",
-        placeholder: "NAME",
-      },
-      identity: {
-        ...STRING_FLAG,
-        variadic: true,
-        brief: "private key file for the nodes; no other key is used",
-        placeholder: "FILE",
-      },
-      sshConfig: { ...STRING_FLAG, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
-      sudoPasswordStdin: { kind: "boolean", brief: "read the sudo password from standard input", default: false },
+      back: booleanFlag("return to the version before the last upgrade"),
+      dryRun: booleanFlag("check and show the plan, change nothing"),
+      yes: booleanFlag("do not ask for confirmation"),
+      binary: stringFlag("FILE", "the davit binary to install (default: this binary)"),
+      user: stringFlag("NAME", "SSH user for the nodes (default: the one given to davit node add)"),
+      identity: repeatableFlag("FILE", "private key file for the nodes; no other key is used"),
+      sshConfig: stringFlag("FILE", "use this file instead of ~/.ssh/config"),
+      sudoPasswordStdin: booleanFlag("read the sudo password from standard input"),
     },
     aliases: { y: "yes", i: "identity" },
   },

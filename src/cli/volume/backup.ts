@@ -16,8 +16,9 @@ import {
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { waitForOperation } from "../poll.ts";
-import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
+import { completeNodeNames, VOLUME_REF } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
@@ -30,7 +31,6 @@ const MAX_MESSAGE_COLUMNS = 60;
 /** A difference between clocks that is not worth a remark. */
 const CLOCK_TOLERANCE_MS = 60_000;
 
-const VOLUME_ARGUMENT = singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames);
 const BACKUP_WAIT_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
@@ -43,12 +43,11 @@ const NODE_FLAG = {
   proposeCompletions: completeNodeNames,
 } as const;
 
-const TEXT_FLAG = { kind: "parsed", parse: String, optional: true } as const;
 const SOURCE_FLAGS = {
-  from: { ...TEXT_FLAG, brief: "read this repository; the volume need not exist", placeholder: "PLACE" },
-  fromVolume: { ...TEXT_FLAG, brief: "read the backups that were made under this volume name", placeholder: "NAME" },
-  passwordSecret: { ...TEXT_FLAG, brief: "secret with the repository's password", placeholder: "SECRET" },
-  sshKey: { ...TEXT_FLAG, brief: "secret with the private key for an SFTP server", placeholder: "SECRET" },
+  from: stringFlag("PLACE", "read this repository; the volume need not exist"),
+  fromVolume: stringFlag("NAME", "read the backups that were made under this volume name"),
+  passwordSecret: stringFlag("SECRET", "secret with the repository's password"),
+  sshKey: stringFlag("SECRET", "secret with the private key for an SFTP server"),
   secretEnv: {
     kind: "parsed",
     parse: parseSecretVariable,
@@ -117,28 +116,18 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       "Services keep running. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can set the repository, a schedule, and commands to run before and after: see davit help volume-backups.",
   },
   parameters: {
-    positional: VOLUME_ARGUMENT,
+    positional: VOLUME_REF,
     flags: {
-      to: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief:
-          "backup repository: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups also use it",
-        placeholder: "PLACE",
-      },
-      verify: {
-        kind: "boolean",
-        brief:
-          "verify the newest backup instead: restore it beside the volume, compare them, and delete the restored data",
-        default: false,
-      },
-      force: {
-        kind: "boolean",
-        brief:
-          "back up even an empty volume, a new volume whose repository has older backups, or to a repository that is gone; the 'keep' setting may then delete the older backups",
-        default: false,
-      },
+      to: stringFlag(
+        "PLACE",
+        "backup repository: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups also use it",
+      ),
+      verify: booleanFlag(
+        "verify the newest backup instead: restore it beside the volume, compare them, and delete the restored data",
+      ),
+      force: booleanFlag(
+        "back up even an empty volume, a new volume whose repository has older backups, or to a repository that is gone; the 'keep' setting may then delete the older backups",
+      ),
       ...BACKUP_WAIT_FLAGS,
     },
   },
@@ -173,20 +162,14 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       "davit first copies the backup next to the volume, while the volume's services keep running. Then the services restart with the restored data. If the volume's node is lost, --node restores the backup on another node and starts the services there. With --from, the command also works before the stack is deployed: davit volume restore shop_data --from n2:/srv/backups --node n1.",
   },
   parameters: {
-    positional: VOLUME_ARGUMENT,
+    positional: VOLUME_REF,
     flags: {
-      snapshot: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "ID of the backup (default: the newest)",
-        placeholder: "ID",
-      },
+      snapshot: stringFlag("ID", "ID of the backup (default: the newest)"),
       node: { ...NODE_FLAG, brief: "node to restore it to (default: the volume's current node)" },
       ...SOURCE_FLAGS,
       deletePrevious: DELETE_PREVIOUS_FLAG,
-      cancel: { kind: "boolean", brief: "cancel the restore that is under way; Ctrl-C does not", default: false },
-      yes: { kind: "boolean", brief: "do not ask", default: false },
+      cancel: booleanFlag("cancel the restore that is under way; Ctrl-C does not"),
+      yes: booleanFlag("do not ask"),
       ...BACKUP_WAIT_FLAGS,
     },
     aliases: { y: "yes" },
@@ -328,7 +311,7 @@ export const volumeSnapshots = buildCommand<
   parameters: {
     positional: {
       kind: "tuple",
-      parameters: [{ ...VOLUME_ARGUMENT.parameters[0], optional: true }],
+      parameters: [{ ...VOLUME_REF.parameters[0], optional: true }],
     },
     flags: {
       ...SOURCE_FLAGS,

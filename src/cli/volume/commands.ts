@@ -15,7 +15,8 @@ import {
   printResult,
   printJson,
 } from "../context.ts";
-import { variadicRefArgument, singleRefArgument, completeVolumeNames } from "../refs.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
+import { completeVolumeNames, variadicRefArgument, VOLUME_REF } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge } from "../../client/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
@@ -171,7 +172,7 @@ function withSizes(volume: VolumeView, sizes: readonly VolumeSizeView[]): Volume
 const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show one volume as JSON" },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
+    positional: VOLUME_REF,
     flags: { json: ALWAYS_JSON_FLAG },
   },
   async func(_flags, ref) {
@@ -193,11 +194,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   parameters: {
     positional: variadicRefArgument("VOLUME", "names or IDs", completeVolumeNames),
     flags: {
-      keepData: {
-        kind: "boolean",
-        brief: "remove the volume from davit, but keep its files on the nodes",
-        default: false,
-      },
+      keepData: booleanFlag("remove the volume from davit, but keep its files on the nodes"),
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
@@ -230,15 +227,12 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
       "Use it if the node with the data does not come back. The services of the volume start on another node, with an EMPTY volume. The old data and the second copy stay on their hosts: davit volume use brings them back.",
   },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
+    positional: VOLUME_REF,
     flags: {
-      node: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "start the services on this node; if it has data under this name, they get it, as with volume adopt",
-        placeholder: "NODE",
-      },
+      node: stringFlag(
+        "NODE",
+        "start the services on this node; if it has data under this name, they get it, as with volume adopt",
+      ),
     },
   },
   func: abandonData,
@@ -252,7 +246,7 @@ const volumeAdopt = buildCommand<{ readonly node: string }, [string], CliContext
       "The services of the volume start on that node, with the Docker volume that has the volume's name there. Use it for data from before davit, or for a volume that you have filled yourself. davit does not check that data. Nothing is deleted: davit volume use brings back the data that was in use on another node.",
   },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
+    positional: VOLUME_REF,
     flags: { node: { kind: "parsed", parse: String, brief: "the node that has the data", placeholder: "NODE" } },
   },
   func: abandonData,
@@ -335,8 +329,8 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. Data written later stays on the lost node as old data, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
   },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
-    flags: { yes: { kind: "boolean", brief: "do not ask", default: false } },
+    positional: VOLUME_REF,
+    flags: { yes: booleanFlag("do not ask") },
     aliases: { y: "yes" },
   },
   async func({ yes }, ref) {

@@ -7,8 +7,9 @@ import { describeOutsidePaths } from "../../core/facts/outside-paths.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { validateTarStream } from "../../core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { isDetached, waitForOperation } from "../poll.ts";
-import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
+import { completeNodeNames, singleRefArgument, VOLUME_REF } from "../refs.ts";
 import { formatDuration } from "../../client/units.ts";
 import {
   withAcceptedVersion,
@@ -19,19 +20,15 @@ import {
 } from "../wait.ts";
 import { warnIfTargetHasBackups, warnIfLeavingHostFolders } from "./node-change-warnings.ts";
 
-const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
-const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
-const TARGET_NODE_FLAG = {
-  ...NODE_FLAG,
-  brief: "node to write the data to; needed unless exactly one node has data of this volume",
-};
+const SOURCE_NODE_FLAG = stringFlag("NODE", "node to read the data from; needed if several nodes have data");
+const TARGET_NODE_FLAG = stringFlag(
+  "NODE",
+  "node to write the data to; needed unless exactly one node has data of this volume",
+);
 
-export const DELETE_PREVIOUS_FLAG = {
-  kind: "boolean",
-  default: false,
-  brief:
-    "if the node has no space for both the new and the current data, delete the current data permanently; scale the volume's services to 0 first",
-} as const;
+export const DELETE_PREVIOUS_FLAG = booleanFlag(
+  "if the node has no space for both the new and the current data, delete the current data permanently; scale the volume's services to 0 first",
+);
 
 const TRANSFER_END_EVENT_TYPES = ["volume.moved", "volume.imported", "volume.transfer_ended"];
 
@@ -45,7 +42,7 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
       "Example: davit volume export shop_data > data.tar. Services keep running. If all files must be from the same moment, stop the services that write to the volume, or use the database's own dump.",
   },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
+    positional: VOLUME_REF,
     flags: { node: SOURCE_NODE_FLAG },
   },
   async func(flags, ref) {
@@ -104,14 +101,10 @@ export const volumeImport = buildCommand<
       "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. What the volume had before stays as old data, in a volume of its own, until davit volume prune. If the transfer is interrupted, or the archive has no files, nothing changes.",
   },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
+    positional: VOLUME_REF,
     flags: {
       node: TARGET_NODE_FLAG,
-      allowEmpty: {
-        kind: "boolean",
-        default: false,
-        brief: "accept an archive without files, which empties the volume",
-      },
+      allowEmpty: booleanFlag("accept an archive without files, which empties the volume"),
       deletePrevious: DELETE_PREVIOUS_FLAG,
       ...TRANSFER_WAIT_FLAGS,
     },
@@ -193,7 +186,7 @@ export const volumeMove = buildCommand<
     positional: {
       kind: "tuple",
       parameters: [
-        ...singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames).parameters,
+        ...VOLUME_REF.parameters,
         {
           ...singleRefArgument("NODE", "the new node; default: chosen by the scheduler", completeNodeNames)
             .parameters[0],

@@ -4,6 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { variadicRefArgument, completeVolumeNames } from "../refs.ts";
 import { formatAge } from "../../client/units.ts";
 import { type Deletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
@@ -42,21 +43,12 @@ export const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
       minimum: 0,
     },
     flags: {
-      all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
-      force: {
-        kind: "boolean",
-        brief:
-          "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
-        default: false,
-      },
-      node: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "delete only the old data on this node",
-        placeholder: "NODE",
-      },
-      yes: { kind: "boolean", brief: "do not ask", default: false },
+      all: booleanFlag("also delete volumes that no service uses"),
+      force: booleanFlag(
+        "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
+      ),
+      node: stringFlag("NODE", "delete only the old data on this node"),
+      yes: booleanFlag("do not ask"),
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },

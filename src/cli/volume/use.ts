@@ -15,8 +15,9 @@ import {
   type SameMoment,
 } from "../../core/volumes/same-moment.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
+import { booleanFlag, stringFlag } from "../flags.ts";
 import { nodeWithoutCoordinator, useLocalVolume } from "../node/local-node.ts";
-import { singleRefArgument, completeVolumeNames } from "../refs.ts";
+import { VOLUME_REF } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { renderLastUse, withNotes } from "./copy-labels.ts";
 import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
@@ -33,10 +34,10 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
       "With --node, the services of the volume restart on that node, with the data that is stored there. The other volumes of these services switch to that node too: the command names them first, and asks. To undo an import or a restore, name the volume with the old data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune. While no coordinator answers, run it on NODE itself to start services that wait there after a reboot.",
   },
   parameters: {
-    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
+    positional: VOLUME_REF,
     flags: {
-      node: { kind: "parsed", parse: String, optional: true, brief: "the node whose data to use", placeholder: "NODE" },
-      yes: { kind: "boolean", brief: "do not ask", default: false },
+      node: stringFlag("NODE", "the node whose data to use"),
+      yes: booleanFlag("do not ask"),
       detach: WAIT_FLAGS.detach,
       timeout: WAIT_FLAGS.timeout,
     },
