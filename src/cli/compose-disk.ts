@@ -7,6 +7,7 @@ import { constants } from "node:fs";
 import type { FileContent } from "../compose/tree/disk.ts";
 import { MAX_FILE_BYTES } from "../compose/tree/parse.ts";
 import { reasonOf } from "../core/model/errors.ts";
+import { tryRead } from "../disk/read-file.ts";
 import { readFolder } from "./read-folder.ts";
 
 const EXECUTE_BITS = 0o111;
@@ -36,11 +37,7 @@ export function readDiskFile(path: string): FileContent {
 }
 
 function isFolder(path: string): boolean {
-  try {
-    return statSync(path).isDirectory();
-  } catch {
-    return false;
-  }
+  return tryRead(() => statSync(path).isDirectory()) ?? false;
 }
 
 /** Returns the SHA-256 hash in lower-case hex. */

@@ -15,6 +15,7 @@ import {
   MAX_STORED_FOLDER_BYTES,
   MAX_STORED_FOLDER_ENTRIES,
 } from "../../core/model/stored-folder.ts";
+import { tryRead } from "../../disk/read-file.ts";
 import { findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
@@ -278,11 +279,7 @@ type WalkOptions = { readonly boundary: string; readonly isNamedByUser: boolean;
 
 /** Returns undefined also for a text that cannot be a path, because any string of a source is tried. */
 function statOf(path: string): Stats | undefined {
-  try {
-    return statSync(path);
-  } catch {
-    return undefined;
-  }
+  return tryRead(() => statSync(path));
 }
 
 function withRealFolder(path: string): string {

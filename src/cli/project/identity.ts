@@ -1,11 +1,12 @@
 // Finds out which project a folder is: its Git repository, and its place on this machine. It reads Git's files itself,
 // because the container of a pipeline often has no Git, or a Git that refuses a checkout of another user.
 
-import { existsSync, readFileSync, realpathSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { MAX_PROJECT_REMOTES } from "../../contract/constants.ts";
 import type { StackProject } from "../../contract/service-spec.ts";
+import { readTextOrEmpty } from "../../disk/read-file.ts";
 
 /** `root` is the main checkout, if this one is a worktree or a local clone. */
 type Repository = { readonly root: string; readonly remotes: readonly string[] };
@@ -27,10 +28,10 @@ export function identifyProject(directory: string): StackProject {
 
 function readRepository(checkout: string, depth = 0): Repository {
   // In a worktree or a submodule, .git is a file that names the folder.
-  const ownFolder = resolve(checkout, /^gitdir: (.+)/.exec(readOrEmpty(join(checkout, ".git")))?.[1] ?? ".git");
-  const gitFolder = resolve(ownFolder, readOrEmpty(join(ownFolder, "commondir")).trim());
+  const ownFolder = resolve(checkout, /^gitdir: (.+)/.exec(readTextOrEmpty(join(checkout, ".git")))?.[1] ?? ".git");
+  const gitFolder = resolve(ownFolder, readTextOrEmpty(join(ownFolder, "commondir")).trim());
   const root = basename(gitFolder) === ".git" ? dirname(gitFolder) : checkout;
-  const urls = remoteUrlsOf(readOrEmpty(join(gitFolder, "config")));
+  const urls = remoteUrlsOf(readTextOrEmpty(join(gitFolder, "config")));
   const origin = urls[0] && resolve(root, urls[0].replace(/^file:\/\//, "").replace(/\/\.git\/?$/, ""));
   if (origin && depth < MAX_CLONE_DEPTH && existsSync(join(origin, ".git")))
     return readRepository(realpathSync(origin), depth + 1);
@@ -61,12 +62,4 @@ function repositoryPathOf(url: string): string | undefined {
     // Bitbucket and Azure add these parts for only one of SSH and HTTPS.
     .replaceAll(/^(?:scm|v3)\/|\b_git\//g, "");
   return path.toLowerCase() || undefined;
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
 }

@@ -1,9 +1,10 @@
 // Writes Kubernetes manifests to a directory, one file each. Files that were not written by an export are never
 // overwritten. Files of an earlier export that are no longer needed are reported but not deleted.
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { readTextOrEmpty } from "../../disk/read-file.ts";
 import type { Manifest, Note } from "../../kubernetes/manifest.ts";
 import { HEADER_LINE, formatManifest, formatNotes } from "../../kubernetes/print.ts";
 
@@ -47,12 +48,8 @@ export function writeManifests(
 }
 
 function isExportedFile(path: string): boolean {
-  try {
-    return readFileSync(path, "utf8").startsWith(HEADER_LINE);
-  } catch {
-    // The path is a directory or is unreadable.
-    return false;
-  }
+  // The path may be a directory, or unreadable.
+  return readTextOrEmpty(path).startsWith(HEADER_LINE);
 }
 
 function conflictingFilesError(outputDir: string, files: readonly string[]): DavitError {

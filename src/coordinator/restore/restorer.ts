@@ -18,6 +18,7 @@ import { type Adoption, adoptRunningTasks } from "../../core/restore/adopt.ts";
 import { blockVolumesUntilReported } from "../../core/restore/block-volumes.ts";
 import { overwriteError } from "../../core/restore/overwrite-check.ts";
 import { recordUnadoptedItems } from "../../core/restore/record-missing.ts";
+import { tryRead } from "../../disk/read-file.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { PairMemberStore } from "../../ports/pair.ts";
@@ -134,11 +135,7 @@ function noDataError(dataDir: string): DavitError {
 }
 
 function hasFiles(dataDir: string): boolean {
-  try {
-    return readdirSync(dataDir).length > 0;
-  } catch {
-    return false;
-  }
+  return tryRead(() => readdirSync(dataDir).length > 0) ?? false;
 }
 
 function removeIfEmpty(dataDir: string): void {

@@ -3,9 +3,10 @@
 // would move the node's tasks to other nodes. So the check passes if the path of containerd's socket is unknown, or if
 // a connection error does not show that containerd is stopped.
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { basename, isAbsolute } from "node:path";
+import { readTextOrEmpty } from "../../../src/disk/read-file.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 
 /**
@@ -68,7 +69,7 @@ export class ContainerdCheck {
 
   /** The process ID of the running Docker daemon is in docker.pid next to docker.sock, on tmpfs. */
   async #findSocket(): Promise<string | undefined> {
-    const pid = readOrEmpty(`${this.#dockerSocketPath.replace(/\.sock$/, "")}.pid`).trim();
+    const pid = readTextOrEmpty(`${this.#dockerSocketPath.replace(/\.sock$/, "")}.pid`).trim();
     // While containerd seems stopped, the daemon may be another process that has got the same ID.
     if (this.#known?.pid === pid && this.#stoppedSinceMs === undefined) return this.#known.socketPath;
     const socketPath = /^\d+$/.test(pid) ? await findContainerdSocket(pid) : undefined;
@@ -94,14 +95,6 @@ async function findContainerdSocket(pid: string): Promise<string | undefined> {
   // A Docker in its own mount namespace may have a socket that the agent cannot see.
   const isHidden = !existsSync(socketPath) && existsSync(`/proc/${pid}/root${socketPath}`);
   return isAbsolute(socketPath) && !isHidden ? socketPath : undefined;
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
 }
 
 /**

@@ -2,6 +2,7 @@
 // kernel has no IPv6.
 
 import { readFileSync } from "node:fs";
+import { tryRead } from "../../../src/disk/read-file.ts";
 
 /** `isReachable`: other machines can use the address, because it is neither loopback nor link-local, and is ready. */
 export type Ipv6Address = { readonly address: string; readonly isReachable: boolean };
@@ -10,11 +11,7 @@ export type Ipv6Address = { readonly address: string; readonly isReachable: bool
 const TENTATIVE_FLAG = 0x40;
 
 export function readIpv6Addresses(): readonly Ipv6Address[] {
-  try {
-    return parseIpv6Addresses(readFileSync("/proc/net/if_inet6", "utf8"));
-  } catch {
-    return [];
-  }
+  return tryRead(() => parseIpv6Addresses(readFileSync("/proc/net/if_inet6", "utf8"))) ?? [];
 }
 
 /** Each line has an address, its interface's index, its prefix length, its scope, its flags and the interface's name. */

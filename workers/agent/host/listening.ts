@@ -4,6 +4,7 @@
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
 import { parsePort, type HostPortBinding, findConflictingBinding } from "../../../src/core/facts/ports.ts";
 import type { Listener } from "../../../src/core/model/records.ts";
+import { tryRead } from "../../../src/disk/read-file.ts";
 
 /** `address` is a dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
 export type ListeningSocket = { readonly port: string; readonly address: string; readonly inode: string };
@@ -52,12 +53,8 @@ export function isLoopback(address: string): boolean {
 /** Reads the listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */
 export function readListeners(which: "all" | "ipv6" = "all"): readonly ListeningSocket[] {
   return TABLES.filter(({ file }) => which === "all" || file.endsWith("6")).flatMap(({ file, protocol }) => {
-    try {
-      return parseListeners(readFileSync(file, "utf8"), protocol);
-    } catch {
-      // a kernel without IPv6 has no such table
-      return [];
-    }
+    // a kernel without IPv6 has no such table
+    return tryRead(() => parseListeners(readFileSync(file, "utf8"), protocol)) ?? [];
   });
 }
 
@@ -175,7 +172,10 @@ export function createPortOwnerLookup(
   };
 }
 
-/** Finds the process that has the socket open, and formats it as "sshd (pid 412)". */
+/**
+ * Finds the process that has the socket open, and formats it as "sshd (pid 412)". Processes may exit or close files at
+ * any time, and that must not abort the search.
+ */
 function processOf(inode: string): string | undefined {
   const linkTarget = `socket:[${inode}]`;
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
@@ -190,16 +190,4 @@ function descriptorsOf(pid: string): readonly string[] {
 
 function isLinkTo(path: string, target: string): boolean {
   return tryRead(() => readlinkSync(path)) === target;
-}
-
-/**
- * Returns undefined if `read` throws. Processes may exit or close files at any time, and that must not abort the
- * search.
- */
-function tryRead<Result>(read: () => Result): Result | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

@@ -1,7 +1,8 @@
 // Finds the containers that have a process, by reading /proc instead of querying the container engine. A container's
 // cgroup name contains its ID. No process IDs are stored, so PID reuse cannot cause a wrong result.
 
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
+import { readTextOrEmpty } from "../../../src/disk/read-file.ts";
 
 const CONTAINER_ID_PATTERN = /[0-9a-f]{64}/g;
 /** Position of `num_threads` among the fields of /proc/PID/stat that follow the program's name. */
@@ -29,10 +30,6 @@ function hasExited(stat: string): boolean {
 }
 
 function readIfAlive(path: string): string {
-  try {
-    return readFileSync(path, "latin1");
-  } catch {
-    // the process ended after the directory was listed
-    return "";
-  }
+  // the process may have ended after the directory was listed
+  return readTextOrEmpty(path, "latin1");
 }

@@ -2,8 +2,9 @@
 // file reads per container, whereas a request for Docker's statistics takes up to two seconds. Unreadable values are
 // omitted, because a container may exit at any moment.
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import type { Counters } from "../../../src/core/model/usage-counters.ts";
+import { readTextOrEmpty } from "../../../src/disk/read-file.ts";
 import type { EngineContainer } from "../../../src/ports/container-engine.ts";
 import { cpuTimes, memoryUsedBytes } from "./proc.ts";
 
@@ -90,12 +91,4 @@ function trafficOf(interfaces: readonly NetworkInterface[]): Counters {
     receivedBytes: interfaces.reduce((sum, { received }) => sum + received, 0),
     sentBytes: interfaces.reduce((sum, { sent }) => sum + sent, 0),
   };
-}
-
-function readTextOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
 }

@@ -2,6 +2,7 @@
 // file describes its log completely, so one rename adds a log, and no index can disagree with the files.
 
 import { readdir } from "node:fs/promises";
+import { ifExists } from "../../../src/disk/read-file.ts";
 import type { EngineContainer } from "../../../src/ports/container-engine.ts";
 import type { AttemptLog } from "../../../src/core/protocol/log-calls.ts";
 
@@ -56,12 +57,7 @@ export function parseArchiveFileName(file: string): ArchivedLog | undefined {
 
 /** Returns the names of all files in the archive's directory, which does not exist until the first log is saved. */
 export async function listFiles(directory: string): Promise<readonly string[]> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
-    throw error;
-  }
+  return (await ifExists(readdir(directory))) ?? [];
 }
 
 export async function listArchive(directory: string): Promise<readonly ArchivedLog[]> {

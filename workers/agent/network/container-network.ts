@@ -2,6 +2,7 @@
 // container's resolv.conf.
 
 import { existsSync, readFileSync } from "node:fs";
+import { tryRead } from "../../../src/disk/read-file.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { bridgeOptions } from "../engine/bridge-options.ts";
@@ -29,9 +30,5 @@ export function createContainerNetwork(
 }
 
 function readLinkMtu(link: string): number | undefined {
-  try {
-    return Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
-  } catch {
-    return undefined;
-  }
+  return tryRead(() => Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8")));
 }

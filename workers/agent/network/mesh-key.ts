@@ -2,8 +2,8 @@
 // stored in a file that only root can read, and never leaves the node. Only the public key is reported.
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { DavitError } from "../../../src/core/model/errors.ts";
+import { readIfExistsSync } from "../../../src/disk/read-file.ts";
 import { replaceFileSync } from "../../../src/disk/replace-file.ts";
 
 const KEY_BYTES = 32;
@@ -16,21 +16,12 @@ const PUBLIC_PREFIX_BYTES = 12;
  * `wg` expects.
  */
 export function ensureMeshKey(path: string): string {
-  const existingKey = readKey(path);
+  const existingKey = readIfExistsSync(path)?.trim();
   if (existingKey !== undefined) return publicKeyOf(existingKey, path);
   const { privateKey } = generateKeyPairSync("x25519");
   const generatedKey = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
   replaceFileSync(path, `${generatedKey}\n`);
   return publicKeyOf(generatedKey, path);
-}
-
-function readKey(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8").trim();
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
 }
 
 function publicKeyOf(privateKey: string, path: string): string {

@@ -2,8 +2,9 @@
 // `docker unpause` has to start a program. Docker does not know that the container is frozen. A file on tmpfs names
 // each frozen cgroup, so that the next agent process can thaw it.
 
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { reasonOf } from "../../../src/core/model/errors.ts";
+import { isMissingFileError, readIfExistsSync } from "../../../src/disk/read-file.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { freezerPathOf, writeFreezer } from "../host/cgroup-freezer.ts";
 import type { Freezer, RunningContainer } from "./light-sleep.ts";
@@ -35,7 +36,7 @@ export class HostFreezer implements Freezer {
   }
 
   hasClients({ pid }: RunningContainer): boolean {
-    const tables = ["tcp", "tcp6"].map((name) => readIfExists(`${this.#root}/proc/${pid}/net/${name}`) ?? "");
+    const tables = ["tcp", "tcp6"].map((name) => readIfExistsSync(`${this.#root}/proc/${pid}/net/${name}`) ?? "");
     const sockets = [...tables.join("\n").matchAll(/^ *\d+: \w+:(\w{4}) \w+:\w{4} (\w\w) /gm)];
     const ports = new Set(sockets.filter(([, , state]) => state === LISTEN_STATE).map(([, port]) => port));
     return sockets.some(([, port, state = ""]) => ports.has(port) && CLIENT_STATES.has(state));
@@ -51,10 +52,10 @@ export class HostFreezer implements Freezer {
   thaw({ id }: Pick<RunningContainer, "id">): void {
     const record = `${this.#folder}/${id}`;
     try {
-      const path = readIfExists(record) ?? "";
+      const path = readIfExistsSync(record) ?? "";
       if (path !== "") writeFreezer(path, false);
     } catch (error) {
-      if (!isMissing(error))
+      if (!isMissingFileError(error))
         return this.#log.error("cannot thaw a container", { container: id, reason: reasonOf(error) });
     }
     rmSync(record, { force: true });
@@ -64,17 +65,4 @@ export class HostFreezer implements Freezer {
     mkdirSync(this.#folder, { recursive: true });
     for (const id of readdirSync(this.#folder)) this.thaw({ id });
   }
-}
-
-function readIfExists(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    if (isMissing(error)) return undefined;
-    throw error;
-  }
-}
-
-function isMissing(error: unknown): boolean {
-  return (error as NodeJS.ErrnoException).code === "ENOENT";
 }

@@ -5,6 +5,7 @@
 import { mkdir, opendir, readdir, readFile, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
+import { ifExists } from "../../../src/disk/read-file.ts";
 import { replaceFile, replaceFileSync } from "../../../src/disk/replace-file.ts";
 import { DiskReserve } from "../../../src/disk/reserve.ts";
 import { type FilePermissions, syncDirectory, writeFolder } from "./write-folder.ts";
@@ -48,7 +49,7 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
   return {
     read: (name) => readIfExists(join(stateDir, name)),
     write: (name, text) => reserve.use(() => writeDurably(join(stateDir, name), text)),
-    readBytes: (name) => readBytesIfExists(join(stateDir, name)),
+    readBytes: (name) => ifExists(readFile(join(stateDir, name))),
     writeBytes: (name, bytes, ownership) => writeDurably(join(stateDir, name), bytes, ownership),
     list: (directory) => listIfExists(join(stateDir, directory)),
     path: (name) => join(stateDir, name),
@@ -74,16 +75,7 @@ export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk
 
 /** Returns undefined if the file does not exist. */
 export async function readIfExists(path: string): Promise<string | undefined> {
-  return (await readBytesIfExists(path))?.toString("utf8");
-}
-
-async function readBytesIfExists(path: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(path);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
+  return (await ifExists(readFile(path)))?.toString("utf8");
 }
 
 export async function isEmptyFolder(path: string): Promise<boolean> {
@@ -96,12 +88,7 @@ export async function isEmptyFolder(path: string): Promise<boolean> {
 }
 
 async function listIfExists(path: string): Promise<readonly string[]> {
-  try {
-    return await readdir(path);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
-    throw error;
-  }
+  return (await ifExists(readdir(path))) ?? [];
 }
 
 /** Writes atomically, and creates the directory if that is missing. The file is on disk when this resolves. */

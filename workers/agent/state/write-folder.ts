@@ -4,6 +4,7 @@
 import { chmod, chown, lstat, mkdir, open, readFile, readlink, rename, rm, symlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
+import { ifExists } from "../../../src/disk/read-file.ts";
 
 /**
  * `root` must exist and have no other writer. Entries must be sorted by path, so that each directory precedes its
@@ -39,14 +40,10 @@ export async function writeFolder(root: string, entries: readonly FolderEntry[])
 }
 
 async function existsAs(path: string, kind: FolderEntry["kind"]): Promise<boolean> {
-  try {
-    const stats = await lstat(path);
-    if (kind === "link") return stats.isSymbolicLink();
-    return kind === "file" ? stats.isFile() : stats.isDirectory();
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
-    throw error;
-  }
+  const stats = await ifExists(lstat(path));
+  if (stats === undefined) return false;
+  if (kind === "link") return stats.isSymbolicLink();
+  return kind === "file" ? stats.isFile() : stats.isDirectory();
 }
 
 async function hasContents(path: string, data: string): Promise<boolean> {

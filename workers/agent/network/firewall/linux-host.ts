@@ -4,6 +4,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { readdir, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import { tryRead } from "../../../../src/disk/read-file.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
@@ -232,11 +233,7 @@ async function portsWithoutHairpin(): Promise<readonly string[]> {
 
 /** These files are in memory, and each pass reads dozens. Reading them in another thread would cost several times more. */
 export function readKernelFile(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8").trim();
-  } catch {
-    return undefined;
-  }
+  return tryRead(() => readFileSync(path, "utf8").trim());
 }
 
 /** Returns undefined on success, otherwise the error message. */

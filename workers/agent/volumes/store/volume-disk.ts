@@ -3,6 +3,7 @@
 
 import { chmod, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { ifExists } from "../../../../src/disk/read-file.ts";
 import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
 import { syncDirectory } from "../../state/write-folder.ts";
@@ -49,7 +50,7 @@ export interface VolumeDisk {
 export function createVolumeDisk(): VolumeDisk {
   const siblingPath = ({ path }: EngineVolume, name: string): string => join(dirname(path), name);
   return {
-    statData: ({ path }) => statFolder(path),
+    statData: ({ path }) => ifExists(readFolder(path)),
     lastChangeMs: ({ path }) => findLastChangeMs(path),
     createData: ({ path }) => createFolder(path),
     readFile: (volume, name) => readIfExists(siblingPath(volume, name)),
@@ -91,15 +92,6 @@ async function createFolder(path: string): Promise<DataFolder> {
   await chmod(path, 0o755);
   await syncDirectory(dirname(path));
   return await readFolder(path);
-}
-
-async function statFolder(path: string): Promise<DataFolder | undefined> {
-  try {
-    return await readFolder(path);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
 }
 
 async function moveFolder(volume: EngineVolume, to: string): Promise<void> {
