@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../client/types.ts";
 import type { UsageView } from "../contract/usage.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError, rethrowAsTooOld } from "../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "./context.ts";
 import { booleanFlag } from "./flags.ts";
 import { serviceParser } from "./project/short-names.ts";
@@ -62,13 +62,9 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
 
 /** Fetches the usage. With `onlyServiceId`, other services and their tasks are left out. */
 async function fetchUsage(client: DavitClient, onlyServiceId: string | undefined): Promise<UsageView> {
-  const usage = await client("GET /v1/usage").catch((cause: unknown) => {
-    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-    throw new DavitError("not_supported", "cannot show the usage: the coordinator is too old to measure it", {
-      hint: "run davit upgrade",
-      cause,
-    });
-  });
+  const usage = await client("GET /v1/usage").catch(
+    rethrowAsTooOld("cannot show the usage: the coordinator is too old to measure it", "run davit upgrade"),
+  );
   if (onlyServiceId === undefined) return usage;
   const services = usage.services.filter(({ id }) => id === onlyServiceId);
   return { ...usage, services, tasks: usage.tasks.filter(({ serviceId }) => serviceId === onlyServiceId) };

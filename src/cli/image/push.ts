@@ -7,7 +7,7 @@ import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { NodeView } from "../../contract/nodes.ts";
 import { parseImageName } from "../../core/commands/images.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf, rethrowAsTooOld } from "../../core/model/errors.ts";
 import { isImageName } from "../../core/model/image-name.ts";
 import { shortReference } from "../../core/model/image.ts";
 import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
@@ -74,12 +74,9 @@ export function describePushedImage({ reference, sentBytes, sizeBytes }: PushedI
  */
 export async function nodesByPlatformForPush(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
   const client = await context.client();
-  await client("GET /v1/images").catch((cause: unknown) => {
-    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-    throw new DavitError("not_supported", "the coordinator is too old to store images", {
-      hint: "run davit upgrade",
-    });
-  });
+  await client("GET /v1/images").catch(
+    rethrowAsTooOld("the coordinator is too old to store images", "run davit upgrade"),
+  );
   return await nodesByPlatform(context);
 }
 

@@ -13,7 +13,7 @@ import {
   relationOf,
   type StackOutline,
 } from "../../core/facts/stack-projects.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, ignoreNotFound } from "../../core/model/errors.ts";
 import { functionStackName } from "../../core/model/function.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { findStackOfFolder } from "../compose-files.ts";
@@ -155,12 +155,7 @@ async function readDeployedStack(client: DavitClient, stack: string): Promise<De
 
 /** An older coordinator lacks the endpoint, and so gives the same answer as for a stack without a record. */
 export async function findRecordedProject(client: DavitClient, name: string): Promise<StackProject | undefined> {
-  try {
-    return await client("GET /v1/stacks/{name}/project", { name });
-  } catch (error) {
-    if (error instanceof DavitError && error.code === "not_found") return undefined;
-    throw error;
-  }
+  return await client("GET /v1/stacks/{name}/project", { name }).catch(ignoreNotFound);
 }
 
 function outlineOf({ services }: StackSpec): StackOutline {

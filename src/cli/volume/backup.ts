@@ -13,7 +13,7 @@ import {
   isRepositoryMissing,
   missingRepositoryHint,
 } from "../../core/backups/volume-backups.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, ignoreNotFound } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
@@ -289,10 +289,7 @@ function warnOfSkippedSnapshot(context: CliContext, snapshots: readonly Snapshot
  */
 async function warnOfTarget(context: CliContext, ref: string, node: string): Promise<void> {
   const client = await context.client();
-  const volume = await client("GET /v1/volumes/{ref}", { ref }).catch((error: unknown) => {
-    if (error instanceof DavitError && error.code === "not_found") return undefined;
-    throw error;
-  });
+  const volume = await client("GET /v1/volumes/{ref}", { ref }).catch(ignoreNotFound);
   const nodeName = (await client("GET /v1/nodes/{ref}", { ref: node })).name;
   if (volume === undefined) return;
   await warnOfUnmetConstraints(context, volume, node);

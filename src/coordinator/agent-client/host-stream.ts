@@ -2,7 +2,7 @@
 // memory use bounded. The program is killed when the connection closes.
 
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf, rethrowAsTooOld } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostStreamExit } from "../../core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, type ExecFrame, ExecFrameDecoder } from "../../core/protocol/exec-frames.ts";
@@ -27,7 +27,11 @@ export type HostStream = (
 export function createHostStream(client: AgentClient): HostStream {
   return async function* (node, argv, input = [], signal) {
     const action = `run ${argv[0] ?? ""} on ${node.name}`;
-    const socket = await openSocket(client, node, argv, action);
+    const socket = await client
+      .openFrameStream(node, "hostStream", { query: { argv: JSON.stringify(argv) } })
+      .catch(
+        rethrowAsTooOld(`${action}: the node's agent is too old to copy data`, "run davit upgrade, then try again"),
+      );
     let inputError: unknown;
     // Not awaited, because the input may stay idle long after the program has exited.
     void sendInput(socket, input).catch((error: unknown) => {
@@ -54,18 +58,6 @@ export function createHostStream(client: AgentClient): HostStream {
 /** Discards a program's output and waits for the program to exit. */
 export async function discardOutput(output: AsyncIterable<Uint8Array>): Promise<void> {
   for await (const _ of output);
-}
-
-async function openSocket(client: AgentClient, node: Node, argv: readonly string[], action: string): Promise<Duplex> {
-  try {
-    return await client.openFrameStream(node, "hostStream", { query: { argv: JSON.stringify(argv) } });
-  } catch (cause) {
-    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-    throw new DavitError("not_supported", `${action}: the node's agent is too old to copy data`, {
-      hint: "run davit upgrade, then try again",
-      cause,
-    });
-  }
 }
 
 /** Sends the input as frames, followed by the empty frame that ends it. */

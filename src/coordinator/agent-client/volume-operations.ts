@@ -1,9 +1,8 @@
 // Runs volume operations on a node through its agent, with input and output of any size. Backpressure keeps memory use
 // bounded. The agent ends an operation when its connection closes.
 
-import type { Duplex } from "node:stream";
 import { legacyErrorKind } from "../../core/facts/legacy-texts.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, rethrowAsTooOld } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../core/protocol/exec-frames.ts";
 import type {
@@ -48,7 +47,9 @@ export class DirectConnectionError extends DavitError {}
 
 export function createVolumeOperations(client: Pick<AgentClient, "openFrameStream">): VolumeOperations {
   const stream: VolumeOperations["stream"] = async function* (node, name, request, { input = [], signal } = {}) {
-    const socket = await open(client, node, name);
+    const socket = await client
+      .openFrameStream(node, "volumeOperation", { query: { name } })
+      .catch(rethrowAsTooOld(`the agent of ${node.name} is too old to copy data`, "run davit upgrade, then try again"));
     const close = (): void => void socket.destroy();
     let inputError: unknown;
     socket.write(encodeExecFrame(EXEC_FRAME.stdin, Buffer.from(JSON.stringify(request))));
@@ -84,22 +85,6 @@ export async function runToCompletion<Result>(
     const step = await operation.next();
     if (step.done === true) return step.value;
     await onOutput?.(step.value);
-  }
-}
-
-async function open(
-  client: Pick<AgentClient, "openFrameStream">,
-  node: Node,
-  name: VolumeOperationName,
-): Promise<Duplex> {
-  try {
-    return await client.openFrameStream(node, "volumeOperation", { query: { name } });
-  } catch (cause) {
-    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-    throw new DavitError("not_supported", `the agent of ${node.name} is too old to copy data`, {
-      hint: "run davit upgrade, then try again",
-      cause,
-    });
   }
 }
 

@@ -1,6 +1,6 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, ignoreNotFound, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
@@ -115,7 +115,9 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     },
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
     recordedSnapshots: (node, { name }) => operations.call(node, "listRecordedSnapshots", { volume: name }),
-    checkOldData: (node, volume, replaced) => checkOldData(input, node, { volume, replaced }),
+    // An older agent lacks this check, and can still use its old data.
+    checkOldData: async (node, volume, replaced) =>
+      void (await operations.call(node, "checkOldData", { volume, replaced }).catch(ignoreNotFound)),
     listFiles: (node, volume) => listFiles(input, node, volume),
     fingerprint: (node, volume) => operations.call(node, "fingerprintData", { volume }),
     discardStaging,
@@ -184,19 +186,6 @@ async function listFiles({ operations }: CopyTransports, node: Node, volume: str
   }
   const lines = Buffer.concat(chunks).toString().split("\n").slice(0, -1);
   return lines.map((line) => JSON.parse(line) as ListedFile);
-}
-
-async function checkOldData(
-  { operations }: CopyTransports,
-  node: Node,
-  request: VolumeRequest<"checkOldData">,
-): Promise<void> {
-  try {
-    await operations.call(node, "checkOldData", request);
-  } catch (error) {
-    // An older agent lacks this check, and can still use its old data.
-    if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
-  }
 }
 
 function volumeAndStagingNames({ id, name }: Volume): CopyNames {

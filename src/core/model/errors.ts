@@ -78,6 +78,19 @@ export function kindOf(thrown: unknown): ErrorKind | undefined {
   return thrown instanceof DavitError ? thrown.kind : undefined;
 }
 
+/** An error handler that returns undefined for `not_found`, and rethrows all other errors. */
+export function ignoreNotFound(thrown: unknown): undefined {
+  if (!(thrown instanceof DavitError) || thrown.code !== "not_found") throw thrown;
+}
+
+/** Returns an error handler that makes `not_found` a `not_supported`, for an endpoint that older releases lack. */
+export function rethrowAsTooOld(message: string, hint: string): (cause: unknown) => never {
+  return (cause) => {
+    ignoreNotFound(cause);
+    throw new DavitError("not_supported", message, { hint, cause });
+  };
+}
+
 /** Copies `hint` to the field `wayOut`, its old name, which the released JSON formats must keep. */
 export function withLegacyHint<Fields extends { readonly hint?: string | undefined }>(
   fields: Fields,
