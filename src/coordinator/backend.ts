@@ -8,7 +8,7 @@ import { guarded } from "../core/confinement/guard.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import { optionalField } from "../core/model/optional-field.ts";
-import type { Node, Task } from "../core/model/records.ts";
+import type { Node } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
 import { isOfflineEdgeNode } from "../core/facts/nodes.ts";
@@ -61,11 +61,8 @@ export function createBackend(input: BackendInput): Backend {
     verifyHostKey: (id, fingerprint, address = nodeOf(input, id).address) =>
       verifyHostKey(input.links, { ...nodeOf(input, id), address }, fingerprint),
     ...logCalls(input),
-    openExec: async (id, options) => {
-      const { node } = placedTask(input, id);
-      return await input.calls.exec(node, id, execQuery(options));
-    },
-    openTaskStream: async (id, request) => await input.calls.taskStream(placedTask(input, id).node, id, request),
+    openExec: async (id, options) => await input.calls.exec(nodeOfTask(input, id), id, execQuery(options)),
+    openTaskStream: async (id, request) => await input.calls.taskStream(nodeOfTask(input, id), id, request),
     ...imageCalls(input),
     nodeState: (id) => input.calls.state(nodeOf(input, id)),
     ...volumeCalls(input),
@@ -114,11 +111,7 @@ async function readAudit(
   return await store.audit(sinceSeq, limit);
 }
 
-function nodeSessionStatusOf(
-  input: BackendInput,
-  id: NodeId,
-  isBeingRemoved: boolean,
-): ReturnType<Backend["nodeSessionStatus"]> {
+function nodeSessionStatusOf(input: BackendInput, id: NodeId, isBeingRemoved: boolean): NodeSessionStatus {
   const { coordinator } = input;
   return {
     ...connectionStatus(input, id),
@@ -148,23 +141,7 @@ function encryptCertificate(
   return { ...rest, encryptedPem: encrypt(pem) };
 }
 
-type VolumeCalls = Pick<
-  Backend,
-  | "volumeSizes"
-  | "continuedOldCopies"
-  | "missingVolumes"
-  | "volumeSnapshots"
-  | "repositorySnapshots"
-  | "listFiles"
-  | "readVolume"
-  | "receiveVolume"
-  | "volumeFingerprint"
-  | "checkOldData"
-  | "discardStagedImport"
-  | "checkVolumeMove"
->;
-
-function volumeCalls(input: BackendInput): VolumeCalls {
+function volumeCalls(input: BackendInput) {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
     continuedOldCopies: (oldId, currentId, names) =>
@@ -185,10 +162,10 @@ function volumeCalls(input: BackendInput): VolumeCalls {
     checkVolumeMove: (transfer) => input.transfers.checkMove(transfer),
     discardStagedImport: (id, volume) =>
       input.volumes.discardStaging(nodeOf(input, id), volume).finally(() => input.stagingCleanup.checkAgain(id)),
-  };
+  } satisfies Partial<Backend>;
 }
 
-function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; readonly node: Node } {
+function nodeOfTask(input: BackendInput, id: TaskId): Node {
   const task = input.queue.state.task.get(id);
   if (task === undefined) throw new DavitError("not_found", `there is no task ${id} any more`);
   if (task.nodeId === undefined) {
@@ -205,7 +182,7 @@ function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; rea
     throw new DavitError("unavailable", `cannot reach task ${id}: its node ${node.name} is offline`, {
       hint: "try again when davit node ls shows the node as ready. davit status says what to check",
     });
-  return { task, node };
+  return node;
 }
 
 function logCalls(
@@ -214,7 +191,7 @@ function logCalls(
   return {
     taskLogs: async (id, options, onLine, signal) => {
       const attempt = options.attempt === undefined ? {} : { attempt: String(options.attempt) };
-      await input.calls.logs(placedTask(input, id).node, id, { ...logQuery(options), ...attempt }, onLine, signal);
+      await input.calls.logs(nodeOfTask(input, id), id, { ...logQuery(options), ...attempt }, onLine, signal);
     },
     listLogs: async (id, request) => await input.calls.listLogs(nodeOf(input, id), request),
     readLogs: async (id, request, onMessage, signal) =>

@@ -4,6 +4,7 @@
 import { clusterOf } from "../core/facts/nodes.ts";
 import { gatewaysOf, leaseMsOf } from "../core/facts/sites.ts";
 import { nodeSupports } from "../core/model/features.ts";
+import type { NodeId } from "../core/model/ids.ts";
 import { parseCidr } from "../core/model/ip-address.ts";
 import { meshAddress } from "../core/model/subnets.ts";
 import type { EdgeRoute } from "../ssh/gateway-links.ts";
@@ -13,7 +14,6 @@ import type { State } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
 import type { Log } from "../ports/log.ts";
-import type { Random } from "../ports/random.ts";
 import { HandshakeLimits } from "../ssh/handshake-limits.ts";
 import { deleteVolume, filesSince } from "../ssh/volumes/host-volumes.ts";
 import { createKeyPair } from "../ssh/key-pair.ts";
@@ -24,7 +24,7 @@ import { type AgentClient, createAgentClient } from "./agent-client/client.ts";
 import { createHostStream } from "./agent-client/host-stream.ts";
 import { createVolumeOperations } from "./agent-client/volume-operations.ts";
 import type { BackendInput } from "./backend-input.ts";
-import { commandContextFactory } from "./command-context.ts";
+import { commandContextFactory, type ContextSources } from "./command-context.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -91,10 +91,9 @@ function edgeRouteOf(state: State, id: string): EdgeRoute | undefined {
 }
 
 type HostOperationsInput = SshConnections &
-  Pick<BackendInput, "hasher" | "nextRunTime" | "hasDnsHook" | "encryptSecret" | "blobs"> & {
+  ContextSources &
+  Pick<BackendInput, "encryptSecret" | "blobs"> & {
     readonly queue: CommitQueue;
-    readonly clock: Clock;
-    readonly random: Random;
     readonly defaultBackupPassword: Uint8Array;
     readonly recoveryKey: string;
     readonly log: Log;
@@ -105,29 +104,7 @@ type HostOperationsInput = SshConnections &
     readonly decrypt: (encrypted: string) => string;
   };
 
-type HostOperations = Pick<
-  BackendInput,
-  | "joins"
-  | "invitations"
-  | "upgrades"
-  | "upgradeProgressOf"
-  | "calls"
-  | "volumes"
-  | "volumeStore"
-  | "transfers"
-  | "backups"
-  | "stagingCleanup"
-  | "cleanupMessageOf"
-  | "addressAdviceFor"
-  | "links"
-  | "shell"
-> & {
-  /** Runs commands as root through the node's agent. */
-  readonly hostCommandsFor: (node: Node) => HostCommands;
-  readonly controllers: readonly Controller[];
-};
-
-export function createHostOperations(input: HostOperationsInput): HostOperations {
+export function createHostOperations(input: HostOperationsInput) {
   const { links, coordinator, agentAuth } = input;
   const { context } = coordinator;
   const agents = createAgentClient({ dial: (node) => links.dialAgentHttp(node), createToken: agentAuth.agentToken });
@@ -143,12 +120,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
   const volumeStore = createVolumeStoreClient(agents, () => input.queue.state);
-  const {
-    transfers,
-    backups,
-    stagingCleanup,
-    all: volumeControllers,
-  } = createVolumeControllers(
+  const { all: volumeControllers, ...volumeControllersByName } = createVolumeControllers(
     context,
     {
       volumes,
@@ -163,17 +135,16 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     joins,
     invitations,
     upgrades,
-    upgradeProgressOf: (id) => edgeUpgrades.progressOf(id),
+    upgradeProgressOf: (id: NodeId) => edgeUpgrades.progressOf(id),
     calls: createAgentCalls(agents),
     volumes,
     volumeStore,
-    transfers,
-    backups,
-    stagingCleanup,
-    cleanupMessageOf: (id) => hostCleanup.lastErrorOf(id),
-    addressAdviceFor: (node) => addressChanges.adviceFor(node),
+    ...volumeControllersByName,
+    cleanupMessageOf: (id: NodeId) => hostCleanup.lastErrorOf(id),
+    addressAdviceFor: (node: Node) => addressChanges.adviceFor(node),
     links,
-    shell: (node) => links.openShell(node),
+    shell: (node: Node) => links.openShell(node),
+    /** Runs commands as root through the node's agent. */
     hostCommandsFor: agentShell,
     controllers: [
       hostCleanup,

@@ -16,10 +16,9 @@ import type {
 } from "../../core/protocol/backup-calls.ts";
 import type { PeerRoute } from "../../core/protocol/peer-route.ts";
 import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
 import { AGENT_DIR, CONFIG_DIR, INSTALLED_DATA_DIR, STATE_DIR, USER_HOME } from "../../ssh/paths.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";
-import type { PeerPipe } from "./peer-pipes.ts";
+import type { CopyTransports } from "./copy-passes.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
 
 /** Folders that cannot hold backups, each with what deletes its files. */
@@ -87,14 +86,8 @@ export type RepositoryClient = {
   readonly newestCommonFormat: (nodes: readonly Node[]) => Promise<number>;
 };
 
-export type RepositoryClientInput = {
-  readonly shell: (node: Node) => HostCommands;
-  readonly operations: VolumeOperations;
-  readonly peerPipe: PeerPipe;
-};
-
 export function createRepositoryClient(
-  { shell, operations, peerPipe }: RepositoryClientInput,
+  { shell, operations, peerPipe }: CopyTransports,
   runOnOldAgent: RunRestic,
 ): RepositoryClient {
   /**
