@@ -12,6 +12,7 @@ import type { Random } from "../../src/ports/random.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import type { Watchdog } from "./fence/task-fence.ts";
 import type { HostResources } from "./host/resource-pressure.ts";
+import type { DescribePortOwner, Pool } from "./plan/types.ts";
 import type { AgentDisk } from "./state/disk.ts";
 import type { Cipher } from "./state/secret-store.ts";
 import type { ServiceActivityReporter } from "./network/activator/service-activity.ts";
@@ -20,9 +21,13 @@ import type { IssuerKeys } from "./session/issuer.ts";
 import type { Freezer } from "./sleep/light-sleep.ts";
 import type { SocketReader } from "./tasks/port-watcher.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
-import type { ConcurrencyLimits, CreatePortOwnerLookup } from "./tasks/reconciler.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
 import type { FetchImage, StoredFolders } from "./tasks/execute.ts";
+
+export type ConcurrencyLimits = Readonly<Record<Pool, number>>;
+
+/** Takes a snapshot of the processes that use host ports. It is called lazily, at most once per planning pass. */
+export type CreatePortOwnerLookup = () => DescribePortOwner;
 
 export type AgentPorts = {
   readonly engine: ContainerEngine;

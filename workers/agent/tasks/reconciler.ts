@@ -7,12 +7,11 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { TaskOwner } from "../../../src/core/model/data-history.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { ContainerEngine, ContainerRequest } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { ConnectionCounter, NetworkState, ContainerNetwork } from "../../../src/ports/node-network.ts";
-import type { TaskFence, Watchdog } from "../fence/task-fence.ts";
+import type { Timer } from "../../../src/ports/clock.ts";
+import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
+import type { NetworkState } from "../../../src/ports/node-network.ts";
+import type { AgentIdentity, AgentPorts } from "../agent-ports.ts";
+import type { TaskFence } from "../fence/task-fence.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
@@ -33,23 +32,17 @@ import {
   type TaskRun,
 } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
-import { execute, type ExecuteContext } from "./execute.ts";
-import { LogSaver, type LogStore } from "./log-saver.ts";
+import { execute } from "./execute.ts";
+import { LogSaver } from "./log-saver.ts";
 import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
 import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
 
-export type ConcurrencyLimits = Readonly<Record<Pool, number>>;
+export type ReconcilerContext = AgentIdentity & AgentPorts & ReconcilerParts;
 
-/** Takes a snapshot of the processes that use host ports. It is called lazily, at most once per planning pass. */
-export type CreatePortOwnerLookup = () => DescribePortOwner;
-
-export type ReconcilerContext = {
-  readonly clusterId: string;
-  readonly nodeId: string;
-  readonly bootId: string;
-  readonly engine: ContainerEngine;
+/** What the agent builds on top of its ports. */
+type ReconcilerParts = {
   /** The agent's cached view of Docker's containers, images, volumes and bridge. */
   readonly view: EngineView;
   readonly assignments: AssignmentStore;
@@ -62,31 +55,14 @@ export type ReconcilerContext = {
   readonly network: () => NetworkState;
   /** Returns the function that fetches configs from the coordinator, or undefined while none is connected. */
   readonly configSource: () => ((config: string) => Promise<Uint8Array>) | undefined;
-  readonly clock: Clock;
-  readonly log: Log;
-  readonly limits: ConcurrencyLimits;
-  readonly createPortOwnerLookup: CreatePortOwnerLookup;
-  readonly connections: ConnectionCounter | undefined;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. A task with a lease
    * may run only until the lease expires.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
   readonly dataWaitReason: PlanInput["dataWaitReason"];
-  /** Kills the containers of tasks whose lease has expired, even if the agent cannot. */
-  readonly watchdog: Watchdog;
   /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
   readonly fence: TaskFence;
-  readonly containerNetwork: ContainerNetwork;
-  readonly fetchImage?: ExecuteContext["fetchImage"];
-  readonly folders?: ExecuteContext["folders"];
-  /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
-  readonly checkAndRecordVolumeUse?:
-    | ((volumes: TaskAssignment["volumes"], owner?: TaskOwner) => Promise<void>)
-    | undefined;
-  /** Called after a task's container has stopped. Records that the task no longer uses its volumes. Never rejects. */
-  readonly releaseTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
-  readonly logStore?: LogStore | undefined;
   /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
   readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
@@ -170,19 +146,8 @@ export class Reconciler {
   }
 
   #buildPlanInput(): PlanInput {
-    const {
-      clusterId,
-      nodeId,
-      bootId,
-      assignments,
-      runs,
-      view,
-      prober,
-      configSource,
-      network,
-      clock,
-      createPortOwnerLookup,
-    } = this.#context;
+    const { clusterId, nodeId, bootId, assignments, runs, view, prober, configSource, network, clock, portOwners } =
+      this.#context;
     let portOwnerLookup: DescribePortOwner | undefined;
     return {
       clusterId,
@@ -201,7 +166,7 @@ export class Reconciler {
       storedConfigs: this.#storedFileIds(),
       failedConfigs: view.failedConfigs,
       isConnected: configSource() !== undefined,
-      canCountConnections: this.#context.connections !== undefined,
+      canCountConnections: this.#context.connectionCounter !== undefined,
       connections: this.#connectionCounts,
       healthResults: prober.verdicts,
       portScanOf: (target) => this.#context.portWatcher.scanOf(target),
@@ -213,7 +178,7 @@ export class Reconciler {
       ),
       leaseLeftMs: this.#context.leaseLeftMs,
       watchdog: this.#context.watchdog,
-      describePortOwner: (port, hostIp) => (portOwnerLookup ??= createPortOwnerLookup())(port, hostIp),
+      describePortOwner: (port, hostIp) => (portOwnerLookup ??= portOwners())(port, hostIp),
       dataWaitReason: this.#context.dataWaitReason,
       nowMs: clock.nowMs(),
     };
@@ -266,7 +231,7 @@ export class Reconciler {
         logins: () => this.#context.assignments.logins,
         configs: this.#context.configs,
         secrets: this.#context.secrets,
-        connectionCounter: this.#context.connections,
+        connectionCounter: this.#context.connectionCounter,
         containerNetwork: this.#context.containerNetwork,
         fetchImage: this.#context.fetchImage,
         folders: this.#context.folders,
@@ -337,7 +302,7 @@ export class Reconciler {
   }
 
   #applyOutcome(operation: Operation, outcome: Outcome): void {
-    const { view, assignments, runs, clock, log, createPortOwnerLookup, watchdog } = this.#context;
+    const { view, assignments, runs, clock, log, portOwners, watchdog } = this.#context;
     const nowMs = clock.nowMs();
     const nodeName = assignments.node?.nodeName ?? "this node";
     if (!outcome.ok)
@@ -352,7 +317,7 @@ export class Reconciler {
     const updated = applyOutcome(run, assignment, operation, outcome, {
       nodeName,
       nowMs,
-      portOwner: (port, hostIp) => createPortOwnerLookup()(port, hostIp),
+      portOwner: (port, hostIp) => portOwners()(port, hostIp),
       watchdog,
     });
     if (updated !== run) this.#record([updated], []);
@@ -363,9 +328,9 @@ export class Reconciler {
    * next packet.
    */
   #dropConnections({ taskId, address }: TaskAssignment): void {
-    const { connections, log } = this.#context;
+    const { connectionCounter, log } = this.#context;
     this.#connectionCounts.delete(taskId);
-    connections
+    connectionCounter
       ?.deleteConnections(address)
       .catch((error: unknown) =>
         log.warn("cannot delete the connections of a stopped container", { address, reason: reasonOf(error) }),

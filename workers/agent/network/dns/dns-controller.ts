@@ -13,12 +13,13 @@ import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { readIfExists } from "../../state/disk.ts";
 import { CheckSchedule } from "../check-schedule.ts";
+import { gatewayOf } from "../network-view.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";
 import { Responder } from "./respond.ts";
 import { hasManagedResolvConf, renderResolvConf } from "./resolv-conf.ts";
-import { gatewayOf, Zone, type ZoneView } from "./zone.ts";
+import { Zone, type ZoneView } from "./zone.ts";
 
 const DNS_PORT = 53;
 /**

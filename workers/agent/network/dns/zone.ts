@@ -10,9 +10,10 @@ import {
   type ServiceRoutes,
 } from "../../../../src/core/model/routes.ts";
 import { coversHost } from "../../../../src/core/model/ingress.ts";
-import { type Cidr, contains, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
+import { type Cidr, contains, parseCidr } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { startingEndpoints } from "../firewall/balance.ts";
+import { gatewayOf } from "../network-view.ts";
 
 /**
  * The sender of a query. Clients with the same `cacheScope` get the same answers. An `unknownInPool` client has an
@@ -397,9 +398,4 @@ function taskName(service: ServiceRoutes, endpoint: Endpoint): string {
 /** The addresses from which the nodes themselves send queries: their mesh and bridge addresses. */
 function hostAddresses(mesh: MeshRoutes): readonly string[] {
   return mesh.nodes.flatMap((node) => [node.meshAddress, gatewayOf(node.subnet)]);
-}
-
-/** Returns the first address of a node's subnet. It belongs to the bridge, and the node's resolver listens on it. */
-export function gatewayOf(subnet: string): string {
-  return renderAddress(parseCidr(subnet).base + 1);
 }

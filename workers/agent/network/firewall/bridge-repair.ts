@@ -8,8 +8,8 @@ import type { EngineNetwork } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { MTU_OPTION } from "../../engine/bridge-options.ts";
 import { BRIDGE } from "../../plan/types.ts";
+import { gatewayOf } from "../network-view.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
-import { gatewayOf } from "./rule-inputs.ts";
 
 /**
  * If a network has no containers, its bridge must be missing for this long before it is restored. Docker may be

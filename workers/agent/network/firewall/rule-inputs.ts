@@ -2,10 +2,11 @@
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
-import { isIpv4, isIpv6, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
+import { isIpv4, isIpv6 } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
+import { gatewayOf } from "../network-view.ts";
 import { hashOf } from "./balance.ts";
 
 /** The interfaces that may carry addresses from the cluster's pool. */
@@ -43,11 +44,6 @@ export type NodeAddresses = {
   readonly isIpv6Node: boolean;
   readonly isEncrypted: boolean;
 };
-
-/** Returns the first address of a subnet. */
-export function gatewayOf(subnet: string): string {
-  return renderAddress(parseCidr(subnet).base + 1);
-}
 
 /**
  * Collects the addresses that the rules need. Throws `unavailable` if the mesh does not list this node yet, because
