@@ -7,7 +7,7 @@ import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { booleanFlag } from "./flags.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
-import { completeServiceNames } from "./refs.ts";
+import { completeServiceNames, optionalRefArgument } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatBytes } from "../core/model/format-bytes.ts";
 import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "./logs/flags.ts";
@@ -65,18 +65,7 @@ FAILED    requests without a reachable container or with an invalid response
 TIME      time until the first byte of the response, and until its end: mean of the last 1024 requests`,
   },
   parameters: {
-    positional: {
-      kind: "tuple",
-      parameters: [
-        {
-          parse: String,
-          placeholder: "SERVICE",
-          brief: "show only this service (name or ID)",
-          optional: true,
-          proposeCompletions: completeServiceNames,
-        },
-      ],
-    },
+    positional: optionalRefArgument("SERVICE", "show only this service (name or ID)", completeServiceNames),
     flags: { nodes: booleanFlag("show each node on its own line"), json: JSON_FLAG },
   },
   async func({ nodes, json }, service) {

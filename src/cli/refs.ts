@@ -14,6 +14,10 @@ export function singleRefArgument(placeholder: string, brief: string, proposeCom
   return { kind: "tuple", parameters: [{ parse: String, placeholder, brief, proposeCompletions }] } as const;
 }
 
+export function optionalRefArgument(...args: Parameters<typeof singleRefArgument>) {
+  return { kind: "tuple", parameters: [{ ...singleRefArgument(...args).parameters[0], optional: true }] } as const;
+}
+
 export function variadicRefArgument(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
   return {
     kind: "array",

@@ -18,7 +18,7 @@ import { EXIT } from "../exit-codes.ts";
 import { booleanFlag } from "../flags.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../project/project.ts";
 import { confirmFolderStack } from "../project/other-project.ts";
-import { variadicRefArgument, singleRefArgument, completeStackNames } from "../refs.ts";
+import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
@@ -153,15 +153,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
   },
   parameters: {
     aliases: PROJECT_ALIASES,
-    positional: {
-      kind: "tuple",
-      parameters: [
-        {
-          ...singleRefArgument("STACK", "name of the stack (default: this folder's)", completeStackNames).parameters[0],
-          optional: true,
-        },
-      ],
-    },
+    positional: optionalRefArgument("STACK", "name of the stack (default: this folder's)", completeStackNames),
     flags: ROLLBACK_FLAGS,
   },
   async func(flags, stack) {

@@ -9,7 +9,7 @@ import { validateTarStream } from "../../core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { isDetached, waitForOperation } from "../poll.ts";
-import { completeNodeNames, singleRefArgument, VOLUME_REF } from "../refs.ts";
+import { completeNodeNames, optionalRefArgument, VOLUME_REF } from "../refs.ts";
 import { formatDuration } from "../../client/units.ts";
 import {
   withAcceptedVersion,
@@ -187,11 +187,7 @@ export const volumeMove = buildCommand<
       kind: "tuple",
       parameters: [
         ...VOLUME_REF.parameters,
-        {
-          ...singleRefArgument("NODE", "the new node; default: chosen by the scheduler", completeNodeNames)
-            .parameters[0],
-          optional: true,
-        },
+        ...optionalRefArgument("NODE", "the new node; default: chosen by the scheduler", completeNodeNames).parameters,
       ],
     },
     flags: {
