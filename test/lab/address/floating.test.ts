@@ -201,9 +201,10 @@ test("a deployment with a node's own address fails, and no other node takes that
   const env = { ADDRESS: lab.ip("n3") };
   const { exitCode, stdout, stderr } = await coordinator.cli(["deploy"], { cwd: FLOATING_EXAMPLE, env });
   expect(exitCode, stdout + stderr).not.toBe(0);
+  const errors = async (): Promise<string> => (await coordinator.cli(["service", "logs", SERVICE])).stderr;
   for (const host of cluster.nodes)
     await waitUntil(`keepalived on ${host} refuses the address`, 60_000, async () =>
-      new RegExp(`@${host} .* is in use`).test(await coordinator.must(["service", "logs", SERVICE])),
+      new RegExp(`@${host} .* is in use`).test(await errors()),
     );
-  expect(await coordinator.must(["service", "logs", SERVICE])).not.toContain("Starting Keepalived");
+  expect(await errors()).not.toContain("Starting Keepalived");
 });
