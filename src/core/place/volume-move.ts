@@ -16,6 +16,8 @@ import { mountsVolume } from "../facts/volume-users.ts";
 import { nodeName } from "../facts/nodes.ts";
 import { specOf } from "../facts/current-version.ts";
 
+const FOREIGN_SERVICE_REASON = "a service of another stack needs the volume, and cannot run there";
+
 /**
  * Returns the best target node for volumes that leave the node `from`, or the reason why there is none. Nodes are
  * ranked as for a new task of the first service that mounts the volumes. All other services that mount them must be
@@ -100,7 +102,7 @@ export function targetNodeProblem(
       const placement = place({ ...world, state }, cluster, nowMs, request);
       if ("placed" in placement) continue;
       if (!isForAdmin && movingVolumes.some(({ stack }) => isHiddenFrom(state, stack, service.stack)))
-        return "a service of another stack needs the volume, and cannot run there";
+        return FOREIGN_SERVICE_REASON;
       // If the node is unavailable, `placement.reason` says that the data is on that node. That would mislead the user,
       // because this check only simulates the move.
       const node = state.node.get(to);
@@ -128,6 +130,7 @@ export function partnerProblem(world: World, volumes: readonly Volume[], to: Nod
     const task = colocatedTask(world, cluster, partner, slot);
     if (typeof task === "string" || task.nodeId === undefined || task.nodeId === to) continue;
     if (cluster.sidecarsOf(task.serviceId).some((sidecar) => sidecar.service.id === service.id)) continue;
+    if (volumes.some(({ stack }) => isHiddenFrom(state, stack, service.stack))) return FOREIGN_SERVICE_REASON;
     return `${service.name} must run with ${partner} (x-davit.with), which is on ${nodeName(state, task.nodeId)}: move ${partner} first, for example with a constraint`;
   }
   return undefined;
