@@ -54,7 +54,7 @@ import {
 } from "../place/place.ts";
 import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
-import { exceededTaskLimit } from "./jobs/task-limit.ts";
+import { exceededTaskLimit } from "./task-limit.ts";
 import { blocksPlacement } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import type { Wait } from "./wait.ts";

@@ -9,7 +9,7 @@ import type { Rollout } from "../model/rollout.ts";
 import type { Allocation, Placement } from "../place/place.ts";
 import { placementRequest } from "../place/placement-request.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import { requiredPortsField } from "./rollout/required-ports.ts";
+import { requiredPortsField } from "./required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 import type { Step } from "./step.ts";
 import { type Wait, waitFields } from "./wait.ts";

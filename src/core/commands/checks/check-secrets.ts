@@ -10,7 +10,7 @@ import type { Labels, ServiceSpec, StackSpec } from "../../model/service-spec.ts
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 import { hasBackupsEncryptedWith, ownerOfSecret } from "../secret-users.ts";
-import { usedSecretNames } from "../stacks/select-services.ts";
+import { usedSecretNames } from "../../facts/select-services.ts";
 
 const SECRET_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 const VARIABLE_NAME_PATTERN = /^[^=\p{Cc}]+$/u;

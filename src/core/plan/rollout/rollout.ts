@@ -16,7 +16,7 @@ import {
   failOnProgressDeadline,
   recordProgress,
 } from "./failures.ts";
-import { requiredPortsField } from "./required-ports.ts";
+import { requiredPortsField } from "../required-ports.ts";
 import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 

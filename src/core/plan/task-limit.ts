@@ -1,11 +1,11 @@
 // Keeps the overlapping runs of jobs within the limits on a stack's tasks, network rules and reservations. A deployment
 // counts each job as one run, so the planner must count the further ones. Pure.
 
-import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
-import { countedServices, networkRulesOf, reservationsOf, selectorOf } from "../../facts/stack-size.ts";
-import type { ServiceId } from "../../model/ids.ts";
-import { formatAmount, limitOf, LIMITS } from "../../model/limits.ts";
-import { findCluster, type State } from "../../model/world.ts";
+import { confinedPatternsOf } from "../facts/confined-stacks.ts";
+import { countedServices, networkRulesOf, reservationsOf, selectorOf } from "../facts/stack-size.ts";
+import type { ServiceId } from "../model/ids.ts";
+import { formatAmount, limitOf, LIMITS } from "../model/limits.ts";
+import { findCluster, type State } from "../model/world.ts";
 
 /**
  * Returns the limit that would be exceeded if each job in `starting` got one more run, such as "2500 tasks". The limit

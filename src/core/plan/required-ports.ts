@@ -1,11 +1,11 @@
 // Determines the ports on which the tasks of an update must listen: those behind the routes and published ports that
 // worked before. The rollout stores them, because the old tasks may be gone when a new one starts. Pure.
 
-import { isInProgress } from "../../facts/rollouts.ts";
-import { portMappingsOf, sortedPorts } from "../../facts/served-ports.ts";
-import type { Rollout } from "../../model/rollout.ts";
-import type { ClusterView } from "../cluster-view.ts";
-import type { ServiceSnapshot } from "../service-snapshot.ts";
+import { isInProgress } from "../facts/rollouts.ts";
+import { portMappingsOf, sortedPorts } from "../facts/served-ports.ts";
+import type { Rollout } from "../model/rollout.ts";
+import type { ClusterView } from "./cluster-view.ts";
+import type { ServiceSnapshot } from "./service-snapshot.ts";
 
 /** Returns the required ports of the service's current version, also before its rollout has been recorded. */
 export function requiredPortsField(view: ClusterView, snapshot: ServiceSnapshot): Pick<Rollout, "requiredPorts"> {
