@@ -236,6 +236,12 @@ describe("style", () => {
     ["a formula for a delay that doubles", "src/api/planted.ts", `${HEADER}const a = FIRST_MS * 2 ** failures;\n`],
     ["a delay that doubles itself", "src/api/planted.ts", `${HEADER}retryMs = Math.min(retryMs * 2, MAX_MS);\n`],
     ["a file that is replaced by hand", "src/api/planted.ts", `${HEADER}await rename(\`\${path}.new\`, path);\n`],
+    ...[
+      ["three optional fields written by hand", "f({ ...(a.b === undefined ? {} : { c: a.b }) });\n".repeat(3)],
+      ["two orders written by hand", "list.sort((a, b) => (a.id < b.id ? -1 : 1));\n".repeat(2)],
+      ["a search for a volume's name", "[...state.volume.values()].find((one) => one.name === name);\n"],
+      ["another way to read the cluster record", "const [cluster] = state.cluster.values();\n"],
+    ].map(([what = "", text = ""]) => [what, "src/api/planted.ts", HEADER + text]),
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

@@ -1,4 +1,4 @@
-// Provides helpers for building API views: formatting of timestamps, and optional fields. Pure.
+// Formats the timestamps of API views. Pure.
 
 const LATEST_TIME_MS = Date.UTC(9999, 11, 31);
 
@@ -8,12 +8,4 @@ const LATEST_TIME_MS = Date.UTC(9999, 11, 31);
  */
 export function toIsoTime(atMs: number): string {
   return new Date(Math.min(atMs, LATEST_TIME_MS)).toISOString();
-}
-
-/** Returns `{ [name]: value }`, or `{}` if the value is undefined. Spread it into a view to omit an absent field. */
-export function optionalField<Name extends string, Value>(
-  name: Name,
-  value: Value | undefined,
-): { readonly [Key in Name]?: Value } {
-  return (value === undefined ? {} : { [name]: value }) as { readonly [Key in Name]?: Value };
 }

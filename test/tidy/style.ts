@@ -35,6 +35,11 @@ function never(name: string, pattern: RegExp, on: (path: string) => boolean = is
   };
 }
 
+/** Creates a rule that the code of a file may match the pattern only so often. A match may span lines. */
+function atMost(count: number, name: string, pattern: RegExp, on: (path: string) => boolean): Rule {
+  return { name, on, fault: (text) => withoutComments(text).match(pattern)?.[count] };
+}
+
 function withoutComments(text: string): string {
   return text
     .replaceAll(/\/\*[\s\S]*?\*\//g, (comment) => comment.replaceAll(/[^\n]/g, ""))
@@ -50,6 +55,9 @@ function isTidyItself(path: string): boolean {
 function sourceExcept(file: string): (path: string) => boolean {
   return (path) => isCode(path) && /^(src|workers)\//.test(path) && path !== file;
 }
+
+/** These keep their object literals, which the engine builds faster than objects with computed keys. */
+const RUNS_FOR_EVERY_TASK = /^(src\/core\/(plan|place|routes|assignments)|workers\/agent\/plan)\//;
 
 const LATER = /\b(TODO|FIXME|XXX)\b/;
 
@@ -165,6 +173,30 @@ export const RULES: readonly Rule[] = [
     "replaces a file with `replaceFile`",
     /\brename(Sync)?\(`[^`]*\.new`/,
     sourceExcept("src/disk/replace-file.ts"),
+  ),
+  atMost(
+    2,
+    "leaves out undefined fields with `optionalField`, if it has several",
+    /(?<![\w.?#])([\w.]+) === undefined\s+\? \{\}\s+: \{ (?:\w+: )?\1 \}/g,
+    (path) => sourceExcept("src/core/model/optional-field.ts")(path) && !RUNS_FOR_EVERY_TASK.test(path),
+  ),
+  atMost(
+    1,
+    "sorts with `byName`, `compareBy` or `compareText`, if it sorts more than once",
+    / < [^?\n]+ \? -1 : 1\b/g,
+    sourceExcept("src/core/model/compare.ts"),
+  ),
+  atMost(
+    0,
+    "looks up a volume's name with `volumeByName`",
+    /\.volume\s*\.values\(\)\]?\s*\.(find|some)\(\s*\((\{ name \}\) => name|(\w+)\) => \3\.name) === [\w.?]+,?\s*\)/g,
+    sourceExcept("src/core/model/world.ts"),
+  ),
+  never(
+    "reads the cluster record with `clusterOf` or `findCluster`",
+    /const \[\w+\] = [\w.#()]+\.cluster\.values\(\)/,
+    // world.ts depends on the types of this file, which therefore cannot import it.
+    sourceExcept("src/core/model/named-config.ts"),
   ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(

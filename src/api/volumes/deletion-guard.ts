@@ -4,6 +4,7 @@
 import type { AcceptedRisk, VolumeSizeView } from "../../contract/volumes.ts";
 import type { Command } from "../../core/commands/command.ts";
 import { createdNodesOf, dataNodesOf } from "../../core/facts/copies.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { checkDeletion, copiesAtRisk, type Deletion } from "../../core/volumes/check-deletion.ts";
@@ -11,7 +12,6 @@ import { allCopies, copyRisks, type DataFacts, volumesToMeasure } from "../../co
 import { answerWithin } from "../answer-within.ts";
 import type { Actor, ApiContext } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { optionalField } from "../view-helpers.ts";
 import { keptVolumesOn, SIZES_TIMEOUT_MS, volumeSizes, volumeViews } from "./volume-views.ts";
 
 /** These command lines cannot send `accept`. They ask their user first, and their `--force` must keep working. */

@@ -9,13 +9,13 @@ import { specOf } from "../../core/facts/current-version.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { supports } from "../../core/model/features.ts";
 import { decodeFolder } from "../../core/model/folder-contents.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { isStackName } from "../../core/model/stack-name.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import { digestOfFiles, listEntries } from "../../core/volumes/folder-changes.ts";
 import { type Handlers, requireStackAccess } from "../bind.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { optionalField } from "../view-helpers.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import { confinementOfScopes } from "../../auth/roles.ts";
 

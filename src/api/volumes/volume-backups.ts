@@ -37,6 +37,7 @@ import {
 } from "../../core/backups/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { BackupRun, BackupSource, Snapshot, VolumeBackup } from "../../core/model/volume-backup.ts";
 import type { State, World } from "../../core/model/world.ts";
@@ -45,7 +46,7 @@ import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../
 import { REFUSED_OTHER_BACKUPS } from "../confined/endpoints.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { toIsoTime, optionalField } from "../view-helpers.ts";
+import { toIsoTime } from "../view-helpers.ts";
 import { nodesWith, pinOf } from "../../core/facts/copies.ts";
 
 export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {

@@ -16,6 +16,8 @@ import {
   servicesMounting,
   servicesWithOldTasksUsing,
 } from "../../core/facts/volume-users.ts";
+import { byName, compareBy, compareText } from "../../core/model/compare.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { upgradeWaitReason } from "../../core/protocol/volume-operations.ts";
 import { otherVolumesToSwitch, sameMomentOf } from "../../core/volumes/volume-groups.ts";
 import { clusterOf, isNodeAway, nodeName } from "../../core/facts/nodes.ts";
@@ -33,20 +35,18 @@ import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
-import type { State, World } from "../../core/model/world.ts";
+import { findCluster, type State, type World } from "../../core/model/world.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { answerWithin } from "../answer-within.ts";
-import { toIsoTime, optionalField } from "../view-helpers.ts";
+import { toIsoTime } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
 import { withSetFields } from "../../core/model/set-fields.ts";
 import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/delayed-deletions.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
-
-const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
 
 /**
  * Returns the volumes, sorted by name. Leaves out a volume that is only a template, from which each replica of a
@@ -61,8 +61,7 @@ export function volumeViews(state: State): readonly VolumeView[] {
 
 /** Names the removed volumes whose data was left on the node. */
 export function keptVolumesOn({ state }: World, { id }: Node): readonly string[] | undefined {
-  const [cluster] = state.cluster.values();
-  const volumes = cluster?.removedVolumesWithData?.filter(({ nodeIds }) => nodeIds.includes(id)) ?? [];
+  const volumes = findCluster(state)?.removedVolumesWithData?.filter(({ nodeIds }) => nodeIds.includes(id)) ?? [];
   return volumes.length === 0 ? undefined : volumes.map(({ name }) => name);
 }
 
@@ -293,7 +292,7 @@ export async function volumeSizes(
     ),
   );
   const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>
-    `${a.volume} ${a.node}` < `${b.volume} ${b.node}` ? -1 : 1;
+    compareText(`${a.volume} ${a.node}`, `${b.volume} ${b.node}`);
   return (await Promise.all(queries)).flat().sort(compare);
 }
 
@@ -338,7 +337,7 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
       return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: toIsoTime(requestedAtMs), nodes }];
     },
   );
-  return [...deletions, ...leftoverStagingVolumeViews(world)].sort((a, b) => (a.volume < b.volume ? -1 : 1));
+  return [...deletions, ...leftoverStagingVolumeViews(world)].sort(compareBy((one) => one.volume));
 }
 
 /**

@@ -1,6 +1,7 @@
 // Reads the top-level `volumes` of a Compose file, and generates names for volumes that have none. Pure.
 
 import { unusedVolumeName } from "../../core/model/folder-volume.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readExternal } from "./external.ts";
@@ -39,11 +40,11 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
       labels: reader.textMap(get(map, "labels"), `${path}.labels`),
       external,
       ...(isPerReplica ? { perReplica: true as const } : {}),
-      ...(backup === undefined ? {} : { backup }),
+      ...optionalField("backup", backup),
       ...readReplication(reader, extension, `${path}.x-davit`),
     };
     const folder = deviceFolder(get(map, "driver_opts"));
-    volumes.set(key, { spec, ...(folder === undefined ? {} : { folder }) });
+    volumes.set(key, { spec, ...optionalField("folder", folder) });
   }
   return volumes;
 }
@@ -64,8 +65,8 @@ function readReplication(
   if (copies === 2)
     return {
       copy: {
-        ...(everyMs === undefined ? {} : { everyMs }),
-        ...(promoteMs === undefined ? {} : { promoteMs }),
+        ...optionalField("everyMs", everyMs),
+        ...optionalField("promoteMs", promoteMs),
       },
     };
   for (const key of ["copy_every", "auto_promote"]) {

@@ -62,7 +62,7 @@ import {
   type VolumeBackup,
   PASSWORD_SECRET,
 } from "../../core/model/volume-backup.ts";
-import { applyChanges, copyState, type State } from "../../core/model/world.ts";
+import { applyChanges, copyState, type State, volumeByName } from "../../core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
@@ -543,7 +543,7 @@ function sameNodeNote({ node, repository, repositoryNode, sftpNode }: Target): r
 }
 
 function failedBackupsOf(state: State, name: string): FailedBackups {
-  const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
+  const volume = volumeByName(state, name);
   if (volume === undefined) return { untaggedSnapshotIds: [] };
   const record = backupRecordOf(state, volume.id);
   const { lastBackup, inheritedSnapshot, untaggedSnapshotIds = [] } = record;

@@ -7,7 +7,7 @@ import { withoutSuggestions } from "../model/closest-match.ts";
 import { DavitError } from "../model/errors.ts";
 import { isGranted } from "../model/grants.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
 
 /** Rewrites every string value in a JSON value. */
@@ -87,8 +87,9 @@ export const withAdminNotes: TextFilter = filterOf((text) => {
 });
 
 function grantsOfPattern(state: State, pattern: string): readonly string[] {
-  const [cluster] = state.cluster.values();
-  return (cluster?.stackGrants ?? []).flatMap(({ stack, grants }) => (patternsOverlap(pattern, stack) ? grants : []));
+  return (findCluster(state)?.stackGrants ?? []).flatMap(({ stack, grants }) =>
+    patternsOverlap(pattern, stack) ? grants : [],
+  );
 }
 
 function nodeAddresses(state: State): readonly string[] {

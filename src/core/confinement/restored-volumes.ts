@@ -4,7 +4,7 @@
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
 
 /** Whether the change leads to data being read, replaced or deleted, or removes the record that says what data is meant. */
@@ -16,8 +16,7 @@ export function affectsVolumeData(change: Change): boolean {
 
 /** Throws `conflict` while a restored coordinator waits for nodes. */
 export function checkVolumeOwnersAreKnown(state: State): void {
-  const [cluster] = state.cluster.values();
-  const nodes = cluster?.nodesUnreportedSinceRestore;
+  const nodes = findCluster(state)?.nodesUnreportedSinceRestore;
   if (nodes === undefined) return;
   throw new DavitError(
     "conflict",
@@ -32,7 +31,7 @@ export function checkVolumeOwnersAreKnown(state: State): void {
  */
 export function checkNodesHaveReported(state: State, volume: string, nodeIds: readonly NodeId[]): void {
   if (fitsOneStack(volume)) return;
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   const names = nodeIds.flatMap((id) => state.node.get(id)?.name ?? []);
   const host = cluster?.unreportedHosts?.find(({ name }) => names.includes(name));
   if (host === undefined) return;

@@ -5,7 +5,7 @@ import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Task, Volume } from "../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { addAgainCommand } from "./add-again.ts";
 import { isStoredAsLost } from "./nodes.ts";
 import { copyOn, holdersOf, isMountedByTyingService, nodesUsingVolume, pinOf } from "./copies.ts";
@@ -39,7 +39,7 @@ export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boo
  * restored, or were removed since. The volume may have existed on them without the coordinator knowing.
  */
 export function unknownHostsThatMayHaveData(state: State, { id }: Volume): readonly string[] {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   if (cluster?.unreportedHosts === undefined || hasRecordedData(state, id)) return [];
   return awaitedHostNames(cluster.unreportedHosts, id);
 }
@@ -58,8 +58,7 @@ export function removedHostNames(hosts: readonly UnreportedHost[], id: VolumeId)
 
 /** Returns the command for the first of these hosts that is no node, as the end of a sentence. */
 function addCommandNote(state: State, names: readonly string[]): string {
-  const [cluster] = state.cluster.values();
-  const host = cluster?.unreportedHosts?.find(
+  const host = findCluster(state)?.unreportedHosts?.find(
     ({ name, hasJoinedAfterBackup, wasRemoved }) => names.includes(name) && (hasJoinedAfterBackup ?? wasRemoved),
   );
   return host === undefined ? "" : `: ${addAgainCommand(host)}`;
@@ -198,8 +197,7 @@ function nodeWithNewestCopy(state: State, volume: Volume): string | undefined {
 }
 
 function changedMountReason(state: State, { name }: Volume): VolumeBlockReason | undefined {
-  const [cluster] = state.cluster.values();
-  for (const item of cluster?.restore?.missing ?? [])
+  for (const item of findCluster(state)?.restore?.missing ?? [])
     if (item.kind === "service" && item.heldVolumes?.includes(name) === true && state.service.has(item.serviceId ?? ""))
       return {
         reason: `the coordinator was restored, and ${item.description}`,

@@ -4,7 +4,7 @@
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State, volumeByName } from "../model/world.ts";
 import type { RemovedVolumeWithData } from "../model/volume-pin.ts";
 import { holdersOf, nodesWith, pinOf } from "./copies.ts";
 
@@ -17,8 +17,7 @@ export function removedVolumeOf({ volume }: State, version: ServiceVersion | und
 
 /** Returns the record of the data that a removed volume of this name has left on nodes. */
 export function keptDataOf(state: State, name: string): RemovedVolumeWithData | undefined {
-  const [cluster] = state.cluster.values();
-  return cluster?.removedVolumesWithData?.find((kept) => kept.name === name);
+  return findCluster(state)?.removedVolumesWithData?.find((kept) => kept.name === name);
 }
 
 /**
@@ -33,7 +32,7 @@ export function earlierDataNodesOf(state: State, { id, name }: Volume): readonly
 }
 
 export function volumeExists(state: State, name: string): boolean {
-  return [...state.volume.values()].some((volume) => volume.name === name);
+  return volumeByName(state, name) !== undefined;
 }
 
 /** Whether the volume has a non-local driver or driver options, for example to mount a host folder or a file server. */

@@ -4,7 +4,7 @@
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import { type StagingKind, stagingName } from "../model/staging-volume.ts";
 import type { UnfinishedMove } from "../model/volume-transfer.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 
 /**
  * Returns the names of the staging volumes that a transfer, a restore or a volume replica (a standby copy) may own on
@@ -41,8 +41,7 @@ export function stagingNamesWithData(state: State, nodeId: NodeId): readonly str
 }
 
 export function unfinishedMovesOf(state: State): readonly UnfinishedMove[] {
-  const [cluster] = state.cluster.values();
-  return cluster?.unfinishedMoves ?? [];
+  return findCluster(state)?.unfinishedMoves ?? [];
 }
 
 function unfinishedStagingNames(state: State, nodeId: NodeId): readonly string[] {

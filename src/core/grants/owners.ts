@@ -2,7 +2,7 @@
 // in data on a node, in tasks that a restore knows nothing of, and in the coordinator's backups. Pure.
 
 import { namedConfigsOf } from "../model/named-config.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { reservedForOthers } from "./reserved-after-restore.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
@@ -25,7 +25,7 @@ type Entry = readonly [name: string, stack: string | undefined];
 
 /** Returns the table for one kind of object. Its first matching row gives the owner. */
 export function ownerTable(state: State, stack: string, kind: OwnedKind): (name: string) => Owner {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   const records = new Map(recordEntries(state, kind));
   const leftData = new Map(kind === "volume" ? leftDataEntries(state) : []);
   const lost = kind === "config" ? [] : reservedForOthers(state, stack).names[kind];
@@ -59,9 +59,8 @@ function recordEntries(state: State, kind: OwnedKind): readonly Entry[] {
 }
 
 function leftDataEntries(state: State): readonly Entry[] {
-  const [cluster] = state.cluster.values();
   const entries = [
-    ...(cluster?.removedVolumesWithData ?? []),
+    ...(findCluster(state)?.removedVolumesWithData ?? []),
     ...[...state.volumeDeletion.values()].map(({ id, ...deletion }) => ({ ...deletion, name: id })),
   ].map(entryOf);
   return [...entries.map(([name, stack]): Entry => [withoutReplicaNumber(name), stack]), ...entries];

@@ -11,7 +11,7 @@ import { namedConfigsOf } from "../model/named-config.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { PASSWORD_SECRET } from "../model/volume-backup.ts";
-import { type State, versionKey } from "../model/world.ts";
+import { findCluster, type State, versionKey } from "../model/world.ts";
 import { isOthers, type OwnedKind, type Owner, ownerTable } from "./owners.ts";
 import { type Reserved, reservedForOthers } from "./reserved-after-restore.ts";
 import { withoutOneOffSuffix } from "../model/one-off-name.ts";
@@ -102,8 +102,7 @@ export class StackScope {
 
   /** Whether a removed volume of this name, or of one of its replicas, has left driver settings on a node. */
   hasLeftoverDriver(name: string): boolean {
-    const [cluster] = this.#state.cluster.values();
-    return (cluster?.removedVolumesWithData ?? []).some(
+    return (findCluster(this.#state)?.removedVolumesWithData ?? []).some(
       (left) => left.hasDriverSettings === true && [left.name, left.name.replace(/\.\d+$/, "")].includes(name),
     );
   }
@@ -206,8 +205,9 @@ export function fitsOneStack(name: string): boolean {
 }
 
 export function grantsOf(state: State, stack: string): readonly string[] {
-  const [cluster] = state.cluster.values();
-  return (cluster?.stackGrants ?? []).flatMap((entry) => (matchesStack(entry.stack, stack) ? entry.grants : []));
+  return (findCluster(state)?.stackGrants ?? []).flatMap((entry) =>
+    matchesStack(entry.stack, stack) ? entry.grants : [],
+  );
 }
 
 /** Returns the names and patterns of the stacks that have an object or a token, or that a restore has found missing. */

@@ -5,9 +5,10 @@ import { isHiddenFrom } from "../facts/confined-stacks.ts";
 import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";
 import { hasOtherDataOn, OTHER_DATA_REASON } from "../facts/volume-replicas.ts";
+import { compareText } from "../model/compare.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
-import { copyState, versionKey, type World } from "../model/world.ts";
+import { copyState, findCluster, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { explainPlacement, place, unavailabilityOf } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
@@ -57,7 +58,7 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
   for (const id of volumeIds) state.volumePin.delete(id);
   const movingVolumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
   const slot = movingVolumes.find(({ replica }) => replica !== undefined)?.replica?.slot ?? 1;
-  for (const service of [...state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
+  for (const service of [...state.service.values()].sort((a, b) => compareText(a.name, b.name))) {
     const version = state.serviceVersion.get(versionKey(service.id, service.version));
     const names = version === undefined ? [] : volumeNames(version.spec.template, slot);
     if (version === undefined || !movingVolumes.some(({ name }) => names.includes(name))) continue;
@@ -65,7 +66,7 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
     return explainPlacement({ ...world, state }, cluster, nowMs, request).map(({ node }) => node);
   }
-  return mainSiteNodes(state).toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  return mainSiteNodes(state).toSorted((a, b) => compareText(a.name, b.name));
 }
 
 /**
@@ -89,7 +90,7 @@ export function targetNodeProblem(
   const names = new Set(movingVolumes.map(({ name }) => name));
   const slots = new Set(movingVolumes.map(({ replica }) => replica?.slot ?? 1));
   const cluster = new ClusterUsage(state, world.routesGeneration > 0);
-  for (const service of [...state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
+  for (const service of [...state.service.values()].sort((a, b) => compareText(a.name, b.name))) {
     const version = state.serviceVersion.get(versionKey(service.id, service.version));
     for (const slot of slots) {
       if (version === undefined || !volumeNames(version.spec.template, slot).some((name) => names.has(name))) continue;
@@ -138,7 +139,6 @@ export function partnerProblem(world: World, volumes: readonly Volume[], to: Nod
 
 /** After a restore of the coordinator, a node that returns may have an old copy of which davit does not know yet. */
 function unlistedReason({ state }: World, node: string): string | undefined {
-  const [cluster] = state.cluster.values();
-  const isUnlisted = cluster?.unreportedHosts?.some(({ name }) => name === node) === true;
+  const isUnlisted = findCluster(state)?.unreportedHosts?.some(({ name }) => name === node) === true;
   return isUnlisted ? "davit has not listed its volumes yet" : undefined;
 }

@@ -9,6 +9,7 @@ import type { NodeId, ServiceId } from "../model/ids.ts";
 import { splitDigest } from "../model/image.ts";
 import { type JobRun, type JobState, runKey } from "../model/job.ts";
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { isJobMode, type ServiceMode } from "../model/service-spec.ts";
@@ -75,7 +76,7 @@ function newService(
     id,
     index: 0,
     name,
-    ...(stack === undefined ? {} : { stack }),
+    ...optionalField("stack", stack),
     createdAtMs: nowMs,
     updatedAtMs: nowMs,
     mode,
@@ -84,7 +85,7 @@ function newService(
     isRollback: false,
     changeReason: ADOPTION_REASON,
     ...(isJobMode(mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
-    ...(address === undefined ? {} : { address }),
+    ...optionalField("address", address),
     ...(routes === undefined || routes.ports.length === 0 ? {} : { ports: routes.ports }),
   };
 }
@@ -135,7 +136,7 @@ function adoptVersion(
   const resolvedTask = tasks.find((task) => task.assignment.resolvedFrom !== undefined);
   const imageDigest = splitDigest(resolvedTask?.assignment.container.image ?? "").digest;
   const record: ServiceVersion = {
-    ...(imageDigest === undefined ? {} : { imageDigest }),
+    ...optionalField("imageDigest", imageDigest),
     id: versionKey(id, number),
     serviceId: id,
     version: number,
@@ -183,7 +184,7 @@ function adoptTask(
     address,
     hostPorts,
     ...(Object.keys(generic).length === 0 ? {} : { generic }),
-    ...(fencingToken === undefined ? {} : { fencingToken }),
+    ...optionalField("fencingToken", fencingToken),
     volumes: mountedVolumes(assignment),
   };
   draft.apply({ op: "put", kind: "task", record });

@@ -13,7 +13,7 @@ import type { Service, Volume } from "../model/records.ts";
 import { isNodeLocalVolume } from "../model/service-spec.ts";
 import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
-import type { State } from "../model/world.ts";
+import { type State, volumeByName } from "../model/world.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
 import { confinedStacksOf, majorityRoutes, type NodeReports, type ReportedTask } from "./reports.ts";
@@ -102,7 +102,7 @@ function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment, isOwnVo
 }
 
 function volumeNamed(draft: AdoptionBuilder, name: string): Volume | undefined {
-  return [...draft.state.volume.values()].find((volume) => volume.name === name);
+  return volumeByName(draft.state, name);
 }
 
 /**

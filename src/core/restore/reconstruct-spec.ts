@@ -5,6 +5,7 @@
 
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
 import type { NodeId } from "../model/ids.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { PublishedPort } from "../model/published-port.ts";
 import type { GenericResourceIds } from "../model/records.ts";
 import type { IngressRoutes, ServiceRoutes } from "../model/routes.ts";
@@ -43,12 +44,12 @@ export function reconstructSpec(reportedVersion: ReportedVersion): ServiceSpec {
   const { tasks, mode, backupSpec, ingress, routes } = reportedVersion;
   const [{ assignment }] = tasks;
   const ingressField = ingress === undefined ? {} : { ingress: ingress.routes };
-  const imageCheckField = assignment.imageCheck === undefined ? {} : { imageCheck: assignment.imageCheck };
+  const imageCheckField = optionalField("imageCheck", assignment.imageCheck);
   const template = reconstructTemplate(reportedVersion);
   if (backupSpec !== undefined) return { ...backupSpec, ...imageCheckField, ...ingressField, template };
   return {
     name: assignment.serviceName,
-    ...(assignment.stack === undefined ? {} : { stack: assignment.stack }),
+    ...optionalField("stack", assignment.stack),
     labels: {},
     mode,
     ...(assignment.isJob ? { job: RECONSTRUCTED_JOB_DEFAULTS } : {}),
@@ -77,7 +78,7 @@ function reconstructTemplate({ tasks, nodeIds, backupSpec, routes }: ReportedVer
     placement: {
       ...placement,
       constraints: [...placement.constraints, currentNodesConstraint],
-      ...(mainService === undefined ? {} : { with: mainService }),
+      ...optionalField("with", mainService),
     },
     restart,
     health,
@@ -133,7 +134,7 @@ function endpointSpecOf(routes: ServiceRoutes | undefined): Pick<ServiceSpec, "r
   if (routes === undefined) return {};
   const { names, balance, address } = routes;
   const reach = {
-    ...(names === undefined ? {} : { names }),
+    ...optionalField("names", names),
     ...(address === undefined ? ({ endpointMode: "dnsrr" } as const) : {}),
     ...(balance === "client" ? ({ balance } as const) : {}),
   };

@@ -11,6 +11,7 @@ import { parseRepository } from "../model/backup-repository.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
+import { volumeByName } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { copiesOf, isMissingOnNode } from "../volumes/inventory.ts";
 import type { PinReconcileContext } from "./reconcile-context.ts";
@@ -154,7 +155,7 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
 export function markDataFromBeforePreviews({ state, inventories, changeSet }: PinReconcileContext): void {
   for (const volume of state.volume.values()) {
     const { id, name, stack = "", expiresAtMs, predatesPreview, originalName, replica } = volume;
-    const template = replica && [...state.volume.values()].find((other) => other.name === replica.templateName);
+    const template = replica && volumeByName(state, replica.templateName);
     if ((expiresAtMs ?? template?.expiresAtMs) === undefined || predatesPreview === true || originalName !== undefined)
       continue;
     const earlier = copiesOf(inventories, name).find(

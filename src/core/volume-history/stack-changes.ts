@@ -8,7 +8,7 @@ import { stopTasksOnFormerVolumes } from "../commands/volumes/former-volumes.ts"
 import { mountedTogether, mountsVolume } from "../facts/volume-users.ts";
 import type { Change, Cluster, Service, Volume } from "../model/records.ts";
 import type { MissingService, RestoreRecord } from "../model/restore.ts";
-import type { State } from "../model/world.ts";
+import { findCluster, type State } from "../model/world.ts";
 import { copiesOf, type Inventories } from "../volumes/inventory.ts";
 
 type LastMounts = { readonly service: Service; readonly lastNames: readonly string[] };
@@ -146,12 +146,11 @@ function findChangedMounts(state: State, inventories: Inventories, restore: Rest
 
 /** Returns the volumes that the backup lacks and that have a stack's prefix, unless only other stacks have used them. */
 function findUnknownVolumes(state: State, inventories: Inventories): readonly UnknownVolume[] {
-  const [cluster] = state.cluster.values();
   const knownNames = new Set([
     ...[...state.volume.values()].flatMap(({ name, isUnclaimed, isReconstructed }) =>
       (isUnclaimed ?? isReconstructed) === true ? [] : name,
     ),
-    ...(cluster?.removedVolumesWithData ?? []).map(({ name }) => name),
+    ...(findCluster(state)?.removedVolumesWithData ?? []).map(({ name }) => name),
   ]);
   const stacks = [...state.service.values()].flatMap(({ stack }) => stack ?? []).sort((a, b) => b.length - a.length);
   return [...inventories.values()]

@@ -6,7 +6,7 @@ import { canMountTogether } from "../facts/per-replica-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { isJobMode } from "../model/service-spec.ts";
-import type { State } from "../model/world.ts";
+import { type State, volumeByName } from "../model/world.ts";
 import { findSameMoment, type SameMoment } from "./same-moment.ts";
 import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "../facts/volume-users.ts";
 
@@ -72,7 +72,7 @@ export function volumesToSwitch(
 
 /** Names the other volumes that go back to their data on the node if this volume, or this replaced data, is used there. */
 export function otherVolumesToSwitch(state: State, used: Volume, to: NodeId): readonly string[] {
-  const volume = [...state.volume.values()].find(({ name }) => name === used.originalName) ?? used;
+  const volume = volumeByName(state, used.originalName) ?? used;
   return volumesToSwitch(state, volume, to, volume === used).flatMap(({ id, name }) => (id === volume.id ? [] : name));
 }
 

@@ -3,7 +3,7 @@
 
 import { isGlobalService, nodesWith, tiedNodesOf } from "../../facts/copies.ts";
 import { isNodeLocalVolume, type ServiceSpec, type VolumeSpec } from "../../model/service-spec.ts";
-import type { State } from "../../model/world.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 
 /** `services` are all services as they will be after the deployment. */
 export function globalVolumeWarnings(
@@ -27,7 +27,7 @@ export function globalVolumeWarnings(
 }
 
 function changedModeWarnings(state: State, spec: ServiceSpec, name: string): readonly string[] {
-  const pin = state.volumePin.get(state.volume.values().find((volume) => volume.name === name)?.id ?? "");
+  const pin = state.volumePin.get(volumeByName(state, name)?.id ?? "");
   if (pin === undefined) return [];
   const nodeIds = nodesWith(pin, "current");
   if (isGlobalService(spec)) {

@@ -6,6 +6,7 @@ import type { VolumeSpec } from "../../model/service-spec.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { deepEqual } from "../../model/canonical.ts";
+import { volumeByName } from "../../model/world.ts";
 import { keptDataWarning } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
 import {
@@ -27,7 +28,7 @@ import { expiresWithPreview } from "../../facts/preview-volumes.ts";
  * backups and replication. `perReplica` is unrelated to replication: it gives each replica of a service its own volume.
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
-  const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
+  const existing = volumeByName(deploy.state, spec.name);
   if (existing === undefined) return createVolume(deploy, spec);
   if (isOwnedByOtherStack(existing, spec) && existing.isUnclaimed !== true)
     throw nameTakenError("volume", spec.name, existing.stack);

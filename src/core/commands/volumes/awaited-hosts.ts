@@ -3,13 +3,13 @@
 
 import type { Change, Cluster, Node } from "../../model/records.ts";
 import type { UnreportedHost } from "../../model/volume-pin.ts";
-import type { State } from "../../model/world.ts";
+import { findCluster, type State } from "../../model/world.ts";
 import { unreportedHostOf } from "./node-data.ts";
 import { mayHaveDataOf } from "../../facts/volume-users.ts";
 
 /** This also applies to a node that has answered, because the copies are compared only when all have. */
 export function awaitRemovedHost(state: State, node: Node): readonly Change[] {
-  const [cluster] = state.cluster.values();
+  const cluster = findCluster(state);
   const isDead = node.confirmedDeadAtMs !== undefined && cluster?.deadInBackupNodeIds?.includes(node.id) !== true;
   if (cluster === undefined || isDead) return [];
   const isAfterRestore = cluster.nodesUnreportedSinceRestore !== undefined;

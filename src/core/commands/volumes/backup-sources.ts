@@ -6,7 +6,7 @@ import { DavitError } from "../../model/errors.ts";
 import { VOLUME_NAME } from "../../model/mounts.ts";
 import type { Volume } from "../../model/records.ts";
 import { type BackupSource, PASSWORD_SECRET } from "../../model/volume-backup.ts";
-import type { State } from "../../model/world.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 import { VARIABLE_NAME_PATTERN } from "../checks/check-backups.ts";
 
 /** The settings of a backup source that the user has specified. */
@@ -46,7 +46,7 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
  * Lists a volume's known backup settings: first the settings of its last backup, then the settings in its Compose file.
  */
 function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
-  const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
+  const volume = volumeByName(state, name);
   if (volume === undefined) return [];
   return [state.volumeBackup.get(volume.id)?.usedSettings, volume.backup].filter((settings) => settings !== undefined);
 }

@@ -8,7 +8,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
-import type { State, World } from "../../model/world.ts";
+import { type State, volumeByName, type World } from "../../model/world.ts";
 import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
 import { type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
@@ -70,7 +70,7 @@ export function pinOfCurrentData(state: State, name: string, nodeId: NodeId): Vo
   const deletion = state.volumeDeletion.get(name);
   if (deletion?.targets.some((target) => target.nodeId === nodeId && target.isKnownToHaveData === true) !== true)
     return undefined;
-  const volume = [...state.volume.values()].find((candidate) => candidate.name === (deletion.originalName ?? name));
+  const volume = volumeByName(state, deletion.originalName ?? name);
   const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
   return deletion.originalName === undefined && copyOn(pin, nodeId, "current") !== undefined ? undefined : pin;
 }

@@ -6,7 +6,7 @@ import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type ServiceSpec, isNodeLocalVolume } from "../../model/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volume-pin.ts";
-import type { State } from "../../model/world.ts";
+import { findCluster, type State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volumes/inventory.ts";
 import { hasRecordedData } from "../../facts/blocked-volumes.ts";
 import { keptDataOf, volumeExists, hasDriverSettings } from "../../facts/removed-volumes.ts";
@@ -45,8 +45,7 @@ export function remainingRemovedVolumesWithData(
 
 /** Returns the names of the nodes with kept data under this name, or under the name of one of its per-replica volumes. */
 export function nodesWithKeptData(state: State, name: string): readonly string[] {
-  const [cluster] = state.cluster.values();
-  const matches = (cluster?.removedVolumesWithData ?? []).filter((kept) =>
+  const matches = (findCluster(state)?.removedVolumesWithData ?? []).filter((kept) =>
     [kept.name, kept.name.replace(/\.\d+$/, "")].includes(name),
   );
   return [...new Set(matches.flatMap(({ nodeIds }) => nodeIds))].map((id) => nodeName(state, id));
@@ -62,8 +61,7 @@ export function keptDataWarning(state: State, name: string): string | undefined 
 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */
 export function keptReplicaDataWarnings(state: State, { template }: ServiceSpec, replicas: number): readonly string[] {
-  const [cluster] = state.cluster.values();
-  return (cluster?.removedVolumesWithData ?? []).flatMap(({ name }) => {
+  return (findCluster(state)?.removedVolumesWithData ?? []).flatMap(({ name }) => {
     const slot = Number(/\.(\d+)$/.exec(name)?.[1]);
     const isNeeded = template.container.mounts.some(
       (mount) =>

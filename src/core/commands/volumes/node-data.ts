@@ -3,6 +3,7 @@
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { copyOn, createdNodesOf, dataNodesOf, holdersOf, pinOf } from "../../facts/copies.ts";
+import { byName, compareText } from "../../model/compare.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
@@ -26,7 +27,7 @@ export type NodeRemoval = {
 export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
   return [...state.volume.values()]
     .filter((volume) => isDataOnlyOnNode(state, volume, pinOf(state, volume.id), id))
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
+    .sort(byName);
 }
 
 /**
@@ -116,7 +117,7 @@ export function findFormerNode(
   // An invited device names its keys without proof, so it cannot take the place of a node of the main site.
   const removedNodes = [...state.removedNode.values()]
     .filter(({ site }) => edge === undefined || site !== undefined)
-    .sort((a, b) => b.removedAtMs - a.removedAtMs || (a.id < b.id ? -1 : 1));
+    .sort((a, b) => b.removedAtMs - a.removedAtMs || compareText(a.id, b.id));
   const byFormerId = removedNodes.find(({ id }) => id === formerId);
   if (byFormerId !== undefined) return byFormerId;
   const nodeAtAddress = removedNodes.find(

@@ -3,6 +3,7 @@
 // them. Other stacks only mount the volume. Pure.
 
 import { deepEqual } from "../../model/canonical.ts";
+import { optionalField } from "../../model/optional-field.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
@@ -57,12 +58,12 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
   // Keep an existing folder volume's specification, unless the volume has got new files.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined && spec.folder.digest === undefined;
   const isDeclaredExternal = spec.external && !existing.external && existing.stack === stack;
-  const lifetime = isDeclaredExternal ? { isDeclaredExternal } : expiresAtMs === undefined ? {} : { expiresAtMs };
+  const lifetime = isDeclaredExternal ? { isDeclaredExternal } : optionalField("expiresAtMs", expiresAtMs);
   const { predatesPreview, hasCommandsFromConfinedToken, editedAtMs } = existing;
   const kept = {
     id,
     createdAtMs,
-    ...(editedAtMs !== undefined && { editedAtMs }),
+    ...optionalField("editedAtMs", editedAtMs),
     ...(checksDriver && { checksDriver }),
     ...(predatesPreview && { predatesPreview }),
     ...(hasCommandsFromConfinedToken && { hasCommandsFromConfinedToken }),
@@ -103,8 +104,8 @@ export function withSettings<VolumeLike extends Settings>(
   return {
     ...rest,
     labels,
-    ...(backup === undefined ? {} : { backup }),
-    ...(copy === undefined ? {} : { copy }),
+    ...optionalField("backup", backup),
+    ...optionalField("copy", copy),
   } as VolumeLike;
 }
 

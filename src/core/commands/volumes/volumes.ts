@@ -22,7 +22,7 @@ import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Node, Service, Task, Volume } from "../../model/records.ts";
 import { isNodeLocalVolume } from "../../model/service-spec.ts";
-import type { State } from "../../model/world.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 import { stepToChanges } from "../../plan/step.ts";
 import { type Command, type CommandOutcome, eventOf, outcomeOf, unchanged } from "../command.ts";
 import {
@@ -96,7 +96,7 @@ function isNeededAtCurrentScale({ mode }: Service, { replica }: Volume): boolean
  * its template (`replica.templateName`) is removed too, unless a service still mounts the template.
  */
 function volumesToRemove(state: State, volume: Volume): readonly Volume[] {
-  const templateVolume = [...state.volume.values()].find(({ name }) => name === volume.replica?.templateName);
+  const templateVolume = volumeByName(state, volume.replica?.templateName);
   const removesTemplate =
     templateVolume !== undefined &&
     perReplicaVolumesOf(state, templateVolume).length === 1 &&
