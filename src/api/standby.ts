@@ -5,7 +5,8 @@ import type * as contract from "../contract/standby.ts";
 import { acceptMissingProtection } from "../core/commands/standby-protection.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { findNode, progressStream, toNodeView } from "./nodes.ts";
+import { toNodeView } from "./node-views.ts";
+import { findNode, progressStream } from "./nodes.ts";
 
 export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

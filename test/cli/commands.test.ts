@@ -4,7 +4,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { nodeViews } from "../../src/api/nodes.ts";
+import { nodeViews } from "../../src/api/node-views.ts";
 import { renderNodes } from "../../src/cli/node/commands.ts";
 import { applyChanges } from "../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
