@@ -177,7 +177,7 @@ export const RULES: readonly Rule[] = [
   atMost(
     2,
     "leaves out undefined fields with `optionalField`, if it has several",
-    /(?<![\w.?#])([\w.]+) === undefined\s+\? \{\}\s+: \{ (?:\w+: )?\1 \}/g,
+    /(?<![\w.?#]|[|&]\s+)([\w.]+) === undefined\s+\? \{\}\s+: \{ (?:\w+: )?\1 \}/g,
     (path) => sourceExcept("src/core/model/optional-field.ts")(path) && !RUNS_FOR_EVERY_TASK.test(path),
   ),
   atMost(
