@@ -14,6 +14,7 @@ import {
   missingRepositoryHint,
 } from "../../core/backups/volume-backups.ts";
 import { DavitError, ignoreNotFound } from "../../core/model/errors.ts";
+import { optionalField } from "../../core/model/optional-field.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
@@ -81,10 +82,10 @@ function sourceOf({
   secretEnv = [],
 }: SourceFlags): BackupSourceRequest | undefined {
   const source = {
-    ...(from === undefined ? {} : { repository: from }),
-    ...(fromVolume === undefined ? {} : { volume: fromVolume }),
-    ...(passwordSecret === undefined ? {} : { password: passwordSecret }),
-    ...(sshKey === undefined ? {} : { sshKey }),
+    ...optionalField("repository", from),
+    ...optionalField("volume", fromVolume),
+    ...optionalField("password", passwordSecret),
+    ...optionalField("sshKey", sshKey),
     ...(secretEnv.length === 0 ? {} : { secretEnv: Object.fromEntries(secretEnv) }),
   };
   return Object.keys(source).length === 0 ? undefined : source;
@@ -133,7 +134,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
   },
   async func({ to, verify, force, ...flags }, ref) {
     if (verify && force) throw new DavitError("invalid_input", "--force has no meaning with --verify");
-    const body = { ...(to === undefined ? {} : { repository: to }), ...(force ? { force } : {}) };
+    const body = { ...optionalField("repository", to), ...(force ? { force } : {}) };
     const client = await this.client();
     const requested = verify
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
@@ -190,8 +191,8 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     const client = await this.client();
     const from = sourceOf(flags);
     const body = {
-      ...(snapshot === undefined ? {} : { snapshot }),
-      ...(node === undefined ? {} : { node }),
+      ...optionalField("snapshot", snapshot),
+      ...optionalField("node", node),
       ...(from && { from }),
       ...(deletePrevious ? { deletePrevious } : {}),
     };
@@ -241,7 +242,7 @@ async function warnOfNewestBackup(
   from: BackupSourceRequest | undefined,
 ): Promise<void> {
   const client = await context.client();
-  const nodeField = node === undefined ? {} : { node };
+  const nodeField = optionalField("node", node);
   if (from !== undefined) {
     const body = { from, ...nodeField };
     // The request for the restore reads this repository too, and reports any error.
@@ -319,7 +320,7 @@ export const volumeSnapshots = buildCommand<
   async func({ json, node, ...flags }, ref) {
     const client = await this.client();
     const from = sourceOf(flags);
-    const nodeField = node === undefined ? {} : { node };
+    const nodeField = optionalField("node", node);
     if (from !== undefined) {
       const volume = from.volume ?? ref;
       if (volume === undefined)
@@ -350,7 +351,7 @@ export const volumeSnapshots = buildCommand<
           snapshots.push({ volume: name, ...snapshot });
       } catch (error) {
         if (!(error instanceof DavitError)) throw error;
-        const hint = error.hint === undefined ? {} : { hint: error.hint };
+        const hint = optionalField("hint", error.hint);
         errors.push(new DavitError(error.code, `cannot list the backups of ${name}: ${error.message}`, hint));
       }
     }

@@ -15,7 +15,7 @@ import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { BackupRun, BackupOperation, BackupSource, VolumeBackup } from "../../model/volume-backup.ts";
-import type { State, World } from "../../model/world.ts";
+import { type State, volumeByName, type World } from "../../model/world.ts";
 import { type Command, type CommandContext, type CommandOutcome, outcomeOf, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
@@ -107,7 +107,7 @@ export type RestoreInput = BackupCommandInput & {
  */
 export function restoreNewVolume(input: RestoreInput & { readonly source: BackupSource }): Command<Volume> {
   return (state, context) => {
-    if ([...state.volume.values()].some(({ name }) => name === input.ref)) return restoreVolume(input)(state, context);
+    if (volumeByName(state, input.ref) !== undefined) return restoreVolume(input)(state, context);
     const [firstNode, ...otherNodes] = state.node.values();
     const node = input.node ?? (otherNodes.length === 0 ? firstNode?.id : undefined);
     if (node === undefined)

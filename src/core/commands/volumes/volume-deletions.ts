@@ -7,8 +7,9 @@ import { copiesWith, isDataMissing, nodesWith, pinOf } from "../../facts/copies.
 import { nodeSupports } from "../../model/features.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
+import { optionalField } from "../../model/optional-field.ts";
 import type { Change, Volume } from "../../model/records.ts";
-import type { State } from "../../model/world.ts";
+import { type State, volumeByName } from "../../model/world.ts";
 import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { mayHaveDataOf } from "../../facts/volume-users.ts";
@@ -54,7 +55,7 @@ function isNodeRemoved(state: State, id: NodeId): boolean {
 
 /** For replaced data, returns the volume that it belonged to, unless that volume's data is already unavailable. */
 function availableOriginalOf(state: State, { originalName }: Volume): Volume | undefined {
-  const original = [...state.volume.values()].find(({ name }) => name === originalName);
+  const original = volumeByName(state, originalName);
   const pin = original && pinOf(state, original.id);
   return !isDataMissing(pin) && nodesWith(pin, "current").some((id) => !isNodeAway(state, id)) ? original : undefined;
 }
@@ -86,7 +87,7 @@ export function planDeletionOn(
     const canDelete = isNodeRemoved(state, nodeId) || nodeSupports(state, nodeId, "hostCommands");
     const wasHostAway = isKnownToHaveData && isNodeAway(state, nodeId);
     const currentDataId = existing?.currentDataId ?? dataId;
-    const waiting = wasHostAway && { wasHostAway, ...(currentDataId !== undefined && { currentDataId }) };
+    const waiting = wasHostAway && { wasHostAway, ...optionalField("currentDataId", currentDataId) };
     if (canDelete)
       targets.push({
         nodeId,
@@ -105,8 +106,8 @@ export function planDeletionOn(
     targets,
     requestedAtMs: nowMs,
     ...(original && { originalName: original.name }),
-    ...(generation === undefined ? {} : { generation }),
-    ...(stack === undefined ? {} : { stack }),
+    ...optionalField("generation", generation),
+    ...optionalField("stack", stack),
   };
   return {
     changes: putDeletion(record),
