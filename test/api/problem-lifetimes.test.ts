@@ -11,7 +11,7 @@ import { settle } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
 import { deploy, serve, type Serving } from "./serving.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "../fakes/pins.ts";
 
 const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000];
 
@@ -217,7 +217,7 @@ test("when a service's constraints exclude the node with its data, the service's
   const [lostNode = expect.fail("no node")] = model.state.node.values();
   const [restoreTarget] = [model.node("n2"), model.node("n3")];
   model.lose(lostNode.id);
-  for (const pin of model.state.volumePin.values().map((pin) => listsOf(pin)))
+  for (const pin of allLists(model.state.volumePin))
     model.state.volumePin.set(pin.id, pinFrom({ ...pin, nodeIds: [restoreTarget] }));
   serving.backend.run(20_000);
   const problem = (await problemsOf(serving)).find(({ kind }) => kind === "service_degraded");

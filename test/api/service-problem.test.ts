@@ -10,7 +10,7 @@ import { advanceTask } from "../fakes/model-agents.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, WorldModel } from "../fakes/world-model.ts";
 import { deploy, serve } from "./serving.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "../fakes/pins.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 
@@ -39,7 +39,7 @@ test("a service whose task waits on its node for a volume on hold has a problem"
   const { id } = model.live("web")[0] ?? expect.fail("no task");
   model.status(id, { state: "ready", reason: "waits because another node may have newer data of volume data" });
   expect(problemIn(model)).toBeUndefined();
-  for (const pin of model.state.volumePin.values().map((pin) => listsOf(pin)))
+  for (const pin of allLists(model.state.volumePin))
     model.state.volumePin.set(
       pin.id,
       pinFrom({ ...pin, conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } }),

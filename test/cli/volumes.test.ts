@@ -19,7 +19,7 @@ import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { tarOf } from "../tar-archive.ts";
 import { Harness } from "./harness.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, listsOf, pinFrom } from "../fakes/pins.ts";
 
 /** Adds a node whose agent is new enough to delete data. */
 function join({ model }: Serving["backend"], name: string): NodeId {
@@ -173,8 +173,7 @@ test("a volume export warns of files that are in a VOLUME of the image below the
   const { backend, client } = await serveShop();
   backend.archives.set("n1/shop_data", tarOf("touch one"));
   const { volumePin } = backend.model.state;
-  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
-    volumePin.set(pin.id, pinFrom({ ...pin, outsidePaths: ["/data/db"] }));
+  for (const pin of allLists(volumePin)) volumePin.set(pin.id, pinFrom({ ...pin, outsidePaths: ["/data/db"] }));
   const cli = new Harness({ client });
   expect(await cli.run("volume", "export", "shop_data")).toBe(0);
   expect(cli.stderr).toMatch(/the files in \/data\/db are not in the volume.*the archive lacks them/);
@@ -579,8 +578,7 @@ test("`volume move` reports an abandoned move, even if a sync of the volume's re
 test("a volume's outdated copies cannot be deleted while the volume is being moved", async () => {
   const { backend, client } = await serveMove();
   const { volumePin, volumeDeletion } = backend.model.state;
-  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
-    volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [asId("n2")] }));
+  for (const pin of allLists(volumePin)) volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [asId("n2")] }));
   const cli = new Harness({ client });
   expect(await cli.run("volume", "prune", "--yes", "--detach")).toBe(0);
   await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow("a transfer");
@@ -700,8 +698,7 @@ test("the old copy on a removed node is not confused with the data of a new node
   const { volumePin, node, removedNode } = backend.model.state;
   const former = { ...(node.get("n1") ?? expect.fail("no node")), id: asId<"node">("old"), removedAtMs: 0 };
   removedNode.set(former.id, former);
-  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
-    volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [former.id] }));
+  for (const pin of allLists(volumePin)) volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [former.id] }));
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
   expect(cli.stdout).toMatch(/n1, former n1 \(old data\) +[^,]+, \? /);
@@ -722,8 +719,7 @@ test("a volume's outdated data cannot be deleted while a running task uses it", 
   const { backend, client } = await serveShop();
   const { volumePin } = backend.model.state;
   const nodeIds = [join(backend, "n2")];
-  for (const { id } of volumePin.values().map((pin) => listsOf(pin)))
-    volumePin.set(id, pinFrom({ id, nodeIds, staleNodeIds: [asId("n1")] }));
+  for (const { id } of allLists(volumePin)) volumePin.set(id, pinFrom({ id, nodeIds, staleNodeIds: [asId("n1")] }));
   await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: "shop_data" })).rejects.toThrow(
     "shop_store.1 uses it",
   );

@@ -40,3 +40,7 @@ export function listsOf(pin: VolumePin | undefined): PinLists | undefined {
   };
   return withSetFields<PinLists>({ ...lists, ...renamed });
 }
+
+export function allLists(pins: ReadonlyMap<string, VolumePin>): readonly PinLists[] {
+  return [...pins.values()].map((pin) => listsOf(pin));
+}

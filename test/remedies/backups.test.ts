@@ -5,7 +5,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { BackedUpShop } from "./backed-up-shop.ts";
 import { onlyCommandIn } from "./commands.ts";
 import { problemOf } from "./owner.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "../fakes/pins.ts";
 
 const HOUR_MS = 3_600_000;
 const BACK_UP = "volume backup shop_data --detach";
@@ -159,8 +159,7 @@ test("the remedy for a backup that is newer than a promoted copy restores that b
   const shop = await shopWithBackup();
   const { state, nowMs } = shop.serving.backend.model;
   const skippedBackup = { snapshot: "aaa1", newerByMs: 1_000, promotedAtMs: nowMs };
-  for (const pin of state.volumePin.values().map((pin) => listsOf(pin)))
-    state.volumePin.set(pin.id, pinFrom({ ...pin, skippedBackup }));
+  for (const pin of allLists(state.volumePin)) state.volumePin.set(pin.id, pinFrom({ ...pin, skippedBackup }));
   await shop.expectRemedyEnds("volume_backup_has_writes");
   expect(shop.restoredSnapshot).toBe("aaa1");
 });
@@ -181,8 +180,7 @@ test.each(["service_degraded", "volume_node_removed"] as const)(
     const shop = await shopWithBackup();
     const { backend, client } = shop.serving;
     const { volumePin } = backend.model.state;
-    for (const pin of volumePin.values().map((pin) => listsOf(pin)))
-      volumePin.set(pin.id, pinFrom({ ...pin, createdOnNodeIds: pin.nodeIds }));
+    for (const pin of allLists(volumePin)) volumePin.set(pin.id, pinFrom({ ...pin, createdOnNodeIds: pin.nodeIds }));
     backend.model.lose(asId((await client("GET /v1/nodes/{ref}", { ref: "n1" })).id));
     if (kind === "volume_node_removed") await shop.run("node rm --force --yes n1");
     backend.run(60_000);

@@ -16,7 +16,7 @@ import { Harness, type HarnessOptions } from "../cli/harness.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
 import { onlyCommandIn } from "./commands.ts";
 import { expectRemedyEnds, paste, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "../fakes/pins.ts";
 
 const [N1, N2, N3] = [asId<"node">("n1"), asId<"node">("n2"), asId<"node">("n3")];
 const NEW_KEY = Buffer.from(createKeyPair("host").publicKey.split(" ")[1] ?? "", "base64");
@@ -56,8 +56,7 @@ async function deployDatabase({ backend, client }: Serving, changes: ServiceChan
   backend.run(10_000);
   // The model's agents do not report that they have created a volume.
   const { volumePin } = backend.model.state;
-  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
-    volumePin.set(pin.id, pinFrom({ ...pin, createdOnNodeIds: pin.nodeIds }));
+  for (const pin of allLists(volumePin)) volumePin.set(pin.id, pinFrom({ ...pin, createdOnNodeIds: pin.nodeIds }));
 }
 
 async function runFailing({ client }: Serving, command: string, options: HarnessOptions = AGREES): Promise<Harness> {

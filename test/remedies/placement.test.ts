@@ -12,7 +12,7 @@ import { commandContext } from "../fakes/command-context.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 import { expectRemedyEnds, paste, problemOf, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "../fakes/pins.ts";
 
 const N1 = asId<"node">("n1");
 const DB = { image: "db:v1", volumes: ["/srv/db:/data"] };
@@ -287,7 +287,7 @@ test("a deployment does not take an edit for sent while the node of its volume i
   const deploy = (text: string): Promise<string> =>
     paste(serving, `davit deploy -f ${folderWith({ "a.yaml": compose, "a.conf": text })}/a.yaml -p blog --detach`);
   await deploy("old");
-  for (const pin of state.volumePin.values().map((pin) => listsOf(pin)))
+  for (const pin of allLists(state.volumePin))
     state.volumePin.set(pin.id, pinFrom({ ...pin, createdOnNodeIds: pin.nodeIds }));
   outages.removed();
   const output = await deploy("new");

@@ -47,7 +47,12 @@ export function parsePin(stored: StoredPin): VolumePin {
     isShared: tiedNodeIds && true,
     hasReplacedData: stored.isRenewed,
     wasResetToEmpty: stored.isForgotten,
-    ...{ lineage, conflict, skippedBackup, wasBroughtBack, outsidePaths, noReplicaReason },
+    lineage,
+    conflict,
+    skippedBackup,
+    wasBroughtBack,
+    outsidePaths,
+    noReplicaReason,
   });
 }
 

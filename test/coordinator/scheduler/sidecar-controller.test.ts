@@ -18,7 +18,7 @@ import { expectSteadyState, nodeId, nodes, placeOf, waitReasons } from "../../co
 import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
-import { listsOf, pinFrom } from "../../fakes/pins.ts";
+import { allLists, pinFrom } from "../../fakes/pins.ts";
 
 function podFile(main: object = {}, sidecar: object = {}): string {
   const services = {
@@ -128,7 +128,7 @@ test("the main task waits for the node with its sidecar's volume, and follows th
   model.reconnect(nodeId(node));
   model.run(30_000);
   expect(pods()).toEqual([node]);
-  for (const { id } of model.state.volumePin.values().map((pin) => listsOf(pin)))
+  for (const { id } of allLists(model.state.volumePin))
     model.state.volumePin.set(id, pinFrom({ id, nodeIds: [nodeId("n3")] }));
   model.run(30_000);
   expect(model.running(idOf("main")).map(({ nodeId: place }) => place)).toEqual(["n3"]);

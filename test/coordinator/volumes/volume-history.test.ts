@@ -33,7 +33,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { simHasher } from "../../sim/fakes/trust.ts";
 import { HistoryCluster } from "./history-cluster.ts";
-import { listsOf, pinFrom } from "../../fakes/pins.ts";
+import { allLists, pinFrom } from "../../fakes/pins.ts";
 import { putPin } from "../../../src/core/volumes/copy-list.ts";
 
 /** Long enough for the replica to be renewed. */
@@ -1311,7 +1311,7 @@ test("writes that a promotion has left behind are no problem once they are prune
 test("a volume that Docker creates again while its node is told of a new generation gets no history", async () => {
   const cluster = await started();
   const [state, disk, nodeId] = [copyState(cluster.shop.world.state), cluster.disk("n1"), asId<"node">("n1")];
-  for (const pin of state.volumePin.values().map((pin) => listsOf(pin)))
+  for (const pin of allLists(state.volumePin))
     state.volumePin.set(pin.id, pinFrom({ ...pin, lineage: { generation: "next", supersedes: [] } }));
   const inventory = new Map((await disk.store.list()).map((volume) => [volume.name, volume]));
   const [request = expect.fail("no role")] = pendingRoleAssignments(state, new Map([[nodeId, inventory]]), nodeId);

@@ -13,7 +13,7 @@ import { recordUsedCopies } from "../../../src/core/volumes/used-copies.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
-import { listsOf, pinFrom, type PinLists } from "../../fakes/pins.ts";
+import { allLists, pinFrom, type PinLists } from "../../fakes/pins.ts";
 
 const REMOVED = { isHostCleaned: false, deletedVolumeNames: new Set<string>() };
 
@@ -91,7 +91,7 @@ export class Shop {
   }
 
   get pin(): PinLists | undefined {
-    return [...this.world.state.volumePin.values().map((pin) => listsOf(pin))][0];
+    return allLists(this.world.state.volumePin)[0];
   }
 
   /** The node of the database's newest task, or the reason why that task waits. */

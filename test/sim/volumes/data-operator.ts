@@ -31,7 +31,7 @@ import { prune } from "./prune.ts";
 import { restoreCoordinator } from "./restore-coordinator.ts";
 import type { SimVolumeClients } from "./volume-clients.ts";
 import type { VolumeModel } from "./volume-model.ts";
-import { listsOf } from "../../fakes/pins.ts";
+import { allLists, listsOf } from "../../fakes/pins.ts";
 import { isDataMissing, nodesWith } from "../../../src/core/facts/copies.ts";
 
 export type DataOperatorInput = {
@@ -218,7 +218,7 @@ export class DataOperator {
   readonly #drain: Action = async (_, host) => {
     const { state } = this.#input.cluster;
     const availability = state.node.get(host.id)?.availability === "active" ? "drain" : "active";
-    for (const { id, nodeIds } of availability === "drain" ? state.volumePin.values().map((pin) => listsOf(pin)) : [])
+    for (const { id, nodeIds } of availability === "drain" ? allLists(state.volumePin) : [])
       if (nodeIds.includes(host.id))
         void this.run(`move ${id} off ${host.name}`, moveVolume({ ref: id, worldOf: this.worldOf }));
     await this.run(`${availability} ${host.name}`, updateNode({ ref: host.id, patch: { availability } }));

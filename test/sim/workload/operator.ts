@@ -297,7 +297,7 @@ export class Operator {
     const { state } = this.#cluster;
     const isInContact = (): boolean => false;
     for (const volume of state.volume.values())
-      if (nodesWith(state.volumePin.get(volume.id), "current").includes(id) === true)
+      if (nodesWith(state.volumePin.get(volume.id), "current").includes(id))
         void this.run(`forget ${volume.name}`, abandonVolumeData({ ref: volume.id, isConnected: isInContact }));
   }
 

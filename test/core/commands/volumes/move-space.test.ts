@@ -6,14 +6,13 @@ import { withOldCopyDeleted } from "../../../../src/core/commands/volumes/move-s
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { asId } from "../../../../src/core/model/ids.ts";
 import { Shop } from "../shop-with-data.ts";
-import { listsOf, pinFrom } from "../../../fakes/pins.ts";
+import { allLists, pinFrom } from "../../../fakes/pins.ts";
 
 test("a move that may delete an old copy is refused if another of its volumes has one there too", () => {
   const shop = new Shop();
   shop.addVolumes(1);
   const { volume, volumePin } = shop.world.state;
-  for (const pin of volumePin.values().map((pin) => listsOf(pin)))
-    volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [shop.other] }));
+  for (const pin of allLists(volumePin)) volumePin.set(pin.id, pinFrom({ ...pin, staleNodeIds: [shop.other] }));
   const [named = expect.fail("no volume")] = volume.values();
   const volumeIds = [...volume.values()].map(({ id }) => id);
   const command = withOldCopyDeleted(

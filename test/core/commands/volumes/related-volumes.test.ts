@@ -8,7 +8,7 @@ import { findByNameOrId } from "../../../../src/core/commands/resolve.ts";
 import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { listsOf } from "../../../fakes/pins.ts";
+import { allLists } from "../../../fakes/pins.ts";
 import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 
 function withVolumes(name: string, ...volumes: readonly string[]): ServiceSpec {
@@ -32,7 +32,7 @@ function shopWithTwoVolumes(): Shop {
 }
 
 const nodesOfPins = ({ world }: Shop): readonly string[] =>
-  [...world.state.volumePin.values().map((pin) => listsOf(pin))].map(({ nodeIds }) => nodeIds.join());
+  allLists(world.state.volumePin).map(({ nodeIds }) => nodeIds.join());
 
 test("a new volume is created on the node of a volume that another service mounts together with it", () => {
   const shop = shopWithTwoVolumes();

@@ -20,7 +20,7 @@ import type { VolumeTransfer } from "../../../../src/core/model/volume-transfer.
 import type { State, World } from "../../../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { listsOf } from "../../../fakes/pins.ts";
+import { allLists } from "../../../fakes/pins.ts";
 
 const worldOf =
   (shop: Shop) =>
@@ -242,7 +242,7 @@ test("`volume use` brings back the old copies of both volumes of a service after
   for (const ref of volumeNamesOnNode) shop.run(abandonVolumeData({ ref, isConnected: () => false }));
   shop.run(useVolumeData({ ref: "data", node: shop.dataNode, worldOf: worldOf(shop), volumeNamesOnNode }));
   shop.settle();
-  const pins = [...shop.world.state.volumePin.values().map((pin) => listsOf(pin))];
+  const pins = allLists(shop.world.state.volumePin);
   expect(pins.map(({ createdOnNodeIds }) => createdOnNodeIds)).toEqual([[shop.dataNode], [shop.dataNode]]);
   expect(shop.place).toBe(shop.dataNode);
 });
