@@ -5,15 +5,21 @@ import { ID_BYTES, idFromBytes, idSourceFrom } from "../core/model/ids.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
+import type { Log } from "../ports/log.ts";
 import type { Random } from "../ports/random.ts";
 
-export type ContextSources = {
-  /** True if DNS records can be set for ACME challenges. */
-  readonly hasDnsHook: boolean;
+/** The ports that nearly all parts of the coordinator need. */
+export type Adapters = {
   readonly clock: Clock;
   readonly random: Random;
   readonly hasher: Hasher;
   readonly nextRunTime: NextRunTime;
+  readonly log: Log;
+};
+
+export type ContextSources = Omit<Adapters, "log"> & {
+  /** True if DNS records can be set for ACME challenges. */
+  readonly hasDnsHook: boolean;
 };
 
 /** Returns a factory for the context that each command receives in addition to the state. */

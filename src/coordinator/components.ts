@@ -14,11 +14,11 @@ import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "../core
 import type { State } from "../core/model/world.ts";
 import { findProblems } from "../core/problems/find-problems.ts";
 import type { BlobStore } from "../images/blob-store.ts";
-import type { Log } from "../ports/log.ts";
 import type { Store } from "../ports/store.ts";
 import { assembleCoordinator, initializeState } from "./assemble.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { createBackend } from "./backend.ts";
+import type { Adapters } from "./command-context.ts";
 import { type BackupInput, createBackupRunner } from "./state-backups/backups.ts";
 import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
 import type { ControllerContext } from "./controllers/controller.ts";
@@ -41,10 +41,6 @@ import { AutoscaleController } from "./scheduler/autoscale-controller.ts";
 import { StorageController } from "./storage-controller.ts";
 import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
-import type { NextRunTime } from "../core/model/job.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Hasher } from "../ports/hasher.ts";
-import type { Random } from "../ports/random.ts";
 import { THIS_MACHINE } from "./pair/hosts/machine.ts";
 import type { PairMemberServer } from "./pair/hosts/member-host.ts";
 import { type SshPairNetwork } from "./pair/hosts/network.ts";
@@ -52,14 +48,6 @@ import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hos
 import type { PairMember } from "./pair/member.ts";
 import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
 import { DiskReserve } from "../disk/reserve.ts";
-
-export type Adapters = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly hasher: Hasher;
-  readonly nextRunTime: NextRunTime;
-  readonly log: Log;
-};
 
 /** Loads the state, begins a new epoch (one run of the coordinator), and creates the cluster at the first start. */
 export async function loadState(

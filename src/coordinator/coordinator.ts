@@ -7,17 +7,12 @@ import { siteOf } from "../core/facts/sites.ts";
 import { deepEqual } from "../core/model/canonical.ts";
 import type { ConnectionFailure, DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
-import type { NextRunTime } from "../core/model/job.ts";
 import type { EpochHistory } from "../core/model/lease.ts";
 import type { Change, Node } from "../core/model/records.ts";
 import type { NodeMetrics, AppliedGenerations, State, World } from "../core/model/world.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Hasher } from "../ports/hasher.ts";
-import type { Log } from "../ports/log.ts";
 import type { AgentDialer } from "../ports/node-session.ts";
 import type { ConfirmPrimary } from "../ports/pair.ts";
-import type { Random } from "../ports/random.ts";
-import { commandContextFactory } from "./command-context.ts";
+import { type Adapters, commandContextFactory } from "./command-context.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesBuilder } from "./documents/routes-documents.ts";
@@ -41,14 +36,9 @@ import { SessionsController } from "./sessions/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./sessions/sessions.ts";
 import { isSentAsBlob } from "./images/blob-delivery-controller.ts";
 
-export type CoordinatorInput = {
+export type CoordinatorInput = Adapters & {
   readonly queue: CommitQueue;
   readonly epochHistory: EpochHistory;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly hasher: Hasher;
-  readonly nextRunTime: NextRunTime;
-  readonly log: Log;
   readonly dialer: AgentDialer<Node>;
   readonly reconnectPolicy: ReconnectPolicy;
   readonly trust: AgentAuth;

@@ -30,6 +30,7 @@ import { createHasher } from "../system/hasher.ts";
 import { configureLog, createLog } from "../system/log.ts";
 import { createSystemRandom } from "../system/random.ts";
 import { writeStdout } from "../system/standard-output.ts";
+import type { Adapters } from "./command-context.ts";
 import { LazyDashboardServer } from "./dashboard/lazy-server.ts";
 import type { RecoveryKey } from "./keys/recovery-key.ts";
 import { checkDataDir, loadSecretKey } from "./keys/secret-key.ts";
@@ -42,7 +43,7 @@ import { THIS_MACHINE } from "./pair/hosts/machine.ts";
 import { PairMemberServer } from "./pair/hosts/member-host.ts";
 import { createSshPairNetwork } from "./pair/hosts/network.ts";
 import { PairMember, PlannedRestart } from "./pair/member.ts";
-import { type Adapters, createComponents, loadState } from "./components.ts";
+import { createComponents, loadState } from "./components.ts";
 
 /** How long a failed start waits for the database to close. The limit is needed because the disk may hang. */
 const CLOSE_TIMEOUT_MS = 5_000;

@@ -18,6 +18,7 @@ import { dirname, join } from "node:path";
 import { ENCRYPTION_KEY_BYTES } from "../../auth/encryption.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { MEMBER_FILE } from "../../core/pair/pair-record.ts";
+import { syncPath } from "../../disk/sync.ts";
 import type { Random } from "../../ports/random.ts";
 
 const KEY_FILE = "secret.key";
@@ -63,7 +64,7 @@ export function loadSecretKey(dataDir: string, random: Random, hasCluster: boole
 export function finalizeSecretKey(dataDir: string): void {
   if (existsSync(join(dataDir, KEY_FILE))) return;
   renameSync(join(dataDir, NEW_KEY_FILE), join(dataDir, KEY_FILE));
-  sync(dataDir);
+  syncPath(dataDir);
 }
 
 function missingFileError(files: string, reason: string): DavitError {
@@ -93,11 +94,5 @@ export function writePrivateFile(path: string, bytes: Uint8Array): void {
   writeFileSync(file, bytes);
   fsyncSync(file);
   closeSync(file);
-  sync(dirname(path));
-}
-
-function sync(path: string): void {
-  const file = openSync(path, "r");
-  fsyncSync(file);
-  closeSync(file);
+  syncPath(dirname(path));
 }
