@@ -78,10 +78,7 @@ async function showLiveUsage(
   layout: UsageLayout,
 ): Promise<void> {
   const { terminal } = context;
-  const liveLines = new LiveLines({
-    write: (text) => terminal.write("stdout", Buffer.from(text)),
-    size: () => terminal.size(),
-  });
+  const liveLines = new LiveLines(terminal, "stdout");
   const linesOf = (usage: UsageView): readonly string[] => [
     ...missingNodeWarnings(usage),
     ...usageLines(usage, layout),

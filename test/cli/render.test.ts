@@ -148,7 +148,10 @@ describe("progress", () => {
 
   test("the CLI redraws its live status lines in place below the permanent output, and never exceeds the terminal's height", () => {
     let writes = "";
-    const live = new LiveLines({ write: (text) => (writes += text), size: () => ({ columns: 20, rows: 4 }) });
+    const live = new LiveLines(
+      { write: (_stream, bytes) => (writes += Buffer.from(bytes).toString()), size: () => ({ columns: 20, rows: 4 }) },
+      "stderr",
+    );
     live.show(["one: starting", "two: starting"]);
     live.print("a line that stays");
     live.show(["one: running and much longer than the terminal"]);

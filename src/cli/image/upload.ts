@@ -123,14 +123,10 @@ class UploadProgress {
   #lastReportMs = -Infinity;
 
   constructor(context: CliContext, name: string, total: number) {
-    const { terminal } = context;
     this.#context = context;
     this.#name = name;
     this.#totalBytes = total;
-    this.#liveLines = new LiveLines({
-      write: (text) => terminal.write("stderr", Buffer.from(text)),
-      size: () => terminal.size(),
-    });
+    this.#liveLines = new LiveLines(context.terminal, "stderr");
   }
 
   async *compress(uncompressed: ByteStream): AsyncGenerator<Uint8Array> {

@@ -27,10 +27,7 @@ export class JoinProgressPrinter {
   constructor(context: CliContext) {
     this.#context = context;
     this.#paint = createColorizer(context.hasColor.stderr);
-    this.#liveLines = new LiveLines({
-      write: (text) => context.terminal.write("stderr", new TextEncoder().encode(text)),
-      size: () => context.terminal.size(),
-    });
+    this.#liveLines = new LiveLines(context.terminal, "stderr");
   }
 
   /**

@@ -1,21 +1,21 @@
 // Shows lines at the bottom of a terminal and updates them in place. Other output appears above them.
 
+import type { StreamName, Terminal } from "../context.ts";
 import { sanitizeKeepingColors } from "./sanitize.ts";
 import { truncate } from "./table.ts";
 
-export type LiveLinesTerminal = {
-  /** Writes to the terminal unfiltered, because moving the cursor needs escape sequences. */
-  readonly write: (text: string) => void;
-  readonly size: () => { readonly columns: number; readonly rows: number };
-};
+/** Its `write` is unfiltered, because moving the cursor needs escape sequences. */
+type LiveLinesTerminal = Pick<Terminal, "write" | "size">;
 
 export class LiveLines {
   readonly #terminal: LiveLinesTerminal;
+  readonly #stream: StreamName;
   #lines: readonly string[] = [];
   #drawnLineCount = 0;
 
-  constructor(terminal: LiveLinesTerminal) {
+  constructor(terminal: LiveLinesTerminal, stream: StreamName) {
     this.#terminal = terminal;
+    this.#stream = stream;
   }
 
   /** Replaces the live lines. If they do not fit in the terminal, the last line shows how many are omitted. */
@@ -44,6 +44,6 @@ export class LiveLines {
     this.#drawnLineCount = lines.length;
     const visibleLines = lines.map((line) => `${truncate(sanitizeKeepingColors(line, true), columns - 1)}\n`);
     const text = `${eraseSequence}${sanitizeKeepingColors(permanentText, true)}${visibleLines.join("")}`;
-    if (text !== "") this.#terminal.write(text);
+    if (text !== "") this.#terminal.write(this.#stream, Buffer.from(text));
   }
 }

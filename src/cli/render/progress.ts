@@ -28,10 +28,7 @@ export class ProgressPrinter {
   constructor(context: CliContext) {
     this.#context = context;
     this.#colorize = createColorizer(context.hasColor.stderr);
-    this.#liveLines = new LiveLines({
-      write: (text) => context.terminal.write("stderr", new TextEncoder().encode(text)),
-      size: () => context.terminal.size(),
-    });
+    this.#liveLines = new LiveLines(context.terminal, "stderr");
   }
 
   show(progress: readonly ProgressView[]): void {
