@@ -5,7 +5,7 @@ import type { Command } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { resolveService } from "../core/commands/resolve.ts";
-import { setTrustedProxies } from "../core/commands/trusted-proxies.ts";
+import { setTrustedProxies } from "../core/commands/cluster-settings.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import type { Certificate } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";

@@ -5,7 +5,7 @@
 import { recoveryPassword } from "../../auth/recovery-key.ts";
 import { volumesUsingSecret } from "../../core/commands/secret-users.ts";
 import { dataNodesOf, nodesWith, pinOf } from "../../core/facts/copies.ts";
-import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
+import { backupHooksOf } from "../../core/commands/volumes/volume-settings.ts";
 import { checkForeignBackups } from "../../core/backups/ownership.ts";
 import { isLossReported, isListingDue, type ListingAttempt } from "../../core/backups/presence.ts";
 import {

@@ -18,8 +18,13 @@ import { findCluster, type State } from "../model/world.ts";
 import { requiresManager } from "../facts/constraint.ts";
 import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
-import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
-import { awaitRemovedHost, withHostConfirmedDead } from "./volumes/awaited-hosts.ts";
+import {
+  awaitRemovedHost,
+  type NodeRemoval,
+  nodeRemovalChanges,
+  volumesOnlyOn,
+  withHostConfirmedDead,
+} from "./volumes/node-data.ts";
 import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -249,11 +254,7 @@ export function cancelHostCleanup(ref: string): Command<RemovedNode> {
 
 /** Returns the node's user-defined generic resources after the patch, or undefined if there are none. */
 function patchedGenericResources({ generic }: Node, patch: NodePatch): Node["generic"] {
-  const next: Record<string, number | readonly string[]> = { ...generic };
-  for (const [kind, amount] of Object.entries(patch.generic ?? {})) {
-    if (amount === null) delete next[kind];
-    else next[kind] = amount;
-  }
+  const next = patchMap(generic, patch.generic);
   return Object.keys(next).length === 0 ? undefined : next;
 }
 

@@ -21,6 +21,7 @@ import { versionRecord } from "./versions.ts";
 import { programOf } from "../model/program-name.ts";
 import { isProgram } from "../model/program.ts";
 import { oneOffName } from "../model/one-off-name.ts";
+import { newService } from "./services.ts";
 
 export type OneOffOptions = Pick<ContainerSpec, "command" | "entrypoint" | "user" | "workingDir" | "env"> & {
   readonly tty: boolean;
@@ -89,23 +90,12 @@ function copyService(
     const name = oneOffName(sourceSpec.name, id);
     const spec = oneOffSpec(name, sourceSpec, options, constraintsExcludingOldAgents(state, sourceSpec.name));
     checkService(`run ${sourceSpec.name}`, spec, context);
-    const record = {
-      id,
-      name,
-      ...optionalField("stack", sourceSpec.stack),
-      createdAtMs: context.nowMs,
-      updatedAtMs: context.nowMs,
-      mode: spec.mode,
-      version: 1,
-      forceUpdateCount: 0,
-      isRollback: false,
-      changeReason: "created",
-      keepsHostTies: true as const,
+    const changeSet = new ChangeSet();
+    const record = changeSet.create("service", {
+      ...newService(id, spec, context.nowMs),
       job: { suspended: false, requestedRunCount: 0 },
       oneOffSourceId: deployedService?.oneOffSourceId ?? deployedService?.id ?? id,
-    };
-    const changeSet = new ChangeSet();
-    changeSet.create("service", record);
+    });
     // If the deployed service has the same image tag, reuse its digest. The container then runs the same code as the
     // service's tasks.
     const deployed = deployedService && currentVersion(state, deployedService);
@@ -118,7 +108,7 @@ function copyService(
       programOf(options.entrypoint ?? options.command ?? []) ??
       (options.command ? "a command" : "the service's command");
     changeSet.addEvent(standardEvent("service.created", record, `runs ${program} once`));
-    return changeSet.finish({ ...record, index: 1 });
+    return changeSet.finish(record);
   };
 }
 

@@ -7,6 +7,7 @@ import { removedNeedOf } from "../facts/removed-needs.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
+import { optionalField } from "../model/optional-field.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
@@ -348,6 +349,23 @@ export function addRestart(changeSet: ChangeSet, service: Service, changeReason:
   changeSet.addEvent(standardEvent("service.restarted", service, changeReason));
 }
 
+/** Returns the record of a new service, without the fields that depend on its kind. */
+export function newService(id: Service["id"], { name, stack, mode }: ServiceSpec, nowMs: number): Unindexed<"service"> {
+  return {
+    id,
+    name,
+    ...optionalField("stack", stack),
+    createdAtMs: nowMs,
+    updatedAtMs: nowMs,
+    mode,
+    version: 1,
+    forceUpdateCount: 0,
+    isRollback: false,
+    changeReason: "created",
+    keepsHostTies: true,
+  };
+}
+
 /** Applies a specification to a service. */
 export function applySpec(
   state: State,
@@ -437,11 +455,11 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
 }
 
 /** Applies a patch to a map. A null value removes the key. */
-export function patchMap(
-  base: Readonly<Record<string, string>>,
-  patch: Readonly<Record<string, string | null>> | undefined,
-): Readonly<Record<string, string>> {
-  const next: Record<string, string> = { ...base };
+export function patchMap<Value>(
+  base: Readonly<Record<string, Value>> | undefined,
+  patch: Readonly<Record<string, Value | null>> | undefined,
+): Readonly<Record<string, Value>> {
+  const next: Record<string, Value> = { ...base };
   for (const [key, value] of Object.entries(patch ?? {})) {
     if (value === null) delete next[key];
     else next[key] = value;

@@ -2,7 +2,7 @@
 // content in a service, and the settings through which it would reach outside its stack. Pure.
 
 import type { SuppliedSpecs } from "../commands/command.ts";
-import { backupHooksOf } from "../commands/volumes/backup-hooks.ts";
+import { backupHooksOf } from "../commands/volumes/volume-settings.ts";
 import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
 import { currentVersion } from "../facts/current-version.ts";
 import { declaredVolumeName, templateMounts } from "../facts/per-replica-volumes.ts";

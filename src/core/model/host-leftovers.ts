@@ -4,6 +4,13 @@
 
 import type { NodeId } from "./ids.ts";
 
+export type JumpHost = {
+  readonly user: string;
+  readonly host: string;
+  readonly port: number;
+  readonly hostKey: string;
+};
+
 /**
  * A host that was a node. Key: its former node id. The record is kept while volumes have data there or the host needs
  * cleanup.
@@ -15,12 +22,7 @@ export type RemovedNode = {
   /** Identifies the host if it returns. An OpenSSH public key line: "type base64". */
   readonly hostKey: string;
   /** The SSH jump hosts on the way to the host. */
-  readonly jump: readonly {
-    readonly user: string;
-    readonly host: string;
-    readonly port: number;
-    readonly hostKey: string;
-  }[];
+  readonly jump: readonly JumpHost[];
   /** Set for an edge node, whose address is valid only inside this site. */
   readonly site?: string;
   readonly removedAtMs: number;

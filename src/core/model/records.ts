@@ -3,16 +3,15 @@
 // assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
-import type { TrustedProxies } from "./ingress.ts";
+import type { IngressSpec, TrustedProxies } from "./ingress.ts";
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { StackProject, VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
-import type { IngressSpec } from "./ingress.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
 import type { JobRun, JobState } from "./job.ts";
-import type { RemovedNode, VolumeDeletion } from "./host-leftovers.ts";
+import type { JumpHost, RemovedNode, VolumeDeletion } from "./host-leftovers.ts";
 import type { MeshEndpoint } from "./mesh-endpoint.ts";
 import type { ImageVolumes, ConfigFile } from "./mounts.ts";
 import type { Move } from "./move.ts";
@@ -478,12 +477,7 @@ export type Node = {
   /** Public JWK of the Ed25519 key that signs the agent's responses. The key is generated on the node. */
   readonly agentKey: string;
   /** SSH jump hosts, from the user's ProxyJump. davit uses the cluster's key on each. */
-  readonly jump: readonly {
-    readonly user: string;
-    readonly host: string;
-    readonly port: number;
-    readonly hostKey: string;
-  }[];
+  readonly jump: readonly JumpHost[];
   readonly labels: Labels;
   /** Set if a user has promoted the node. The role only decides which `node.role` constraints the node meets. */
   readonly isManager?: true;

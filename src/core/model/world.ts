@@ -69,39 +69,6 @@ export type World = {
   readonly epoch: number;
 };
 
-export const RECORD_KINDS: readonly RecordKind[] = [
-  "cluster",
-  "service",
-  "serviceVersion",
-  "rollout",
-  "task",
-  "taskStatus",
-  "node",
-  "nodeStatus",
-  "volume",
-  "volumePin",
-  "removedNode",
-  "volumeDeletion",
-  "volumeTransfer",
-  "volumeBackup",
-  "volumeReplica",
-  "image",
-  "network",
-  "quarantinedAddress",
-  "configFile",
-  "secret",
-  "secretValue",
-  "job",
-  "run",
-  "userToken",
-  "registryLogin",
-  "issuerKey",
-  "certificate",
-  "acmeAccount",
-  "authority",
-  "clusterKey",
-];
-
 /** Creates a state without records. */
 export function emptyState(): MutableState {
   return {
@@ -137,6 +104,8 @@ export function emptyState(): MutableState {
     clusterKey: new Map(),
   };
 }
+
+export const RECORD_KINDS = Object.keys(emptyState()) as readonly RecordKind[];
 
 /** Returns a shallow copy that a planner test or a dry run may change. The immutable records are shared. */
 export function copyState(state: State): MutableState {

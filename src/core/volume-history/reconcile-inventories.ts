@@ -16,7 +16,7 @@ import type { Cluster, Node, Volume } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import type { PinReconcileContext } from "./reconcile-context.ts";
+import { type PinReconcileContext, reconcileVolumePin } from "./reconcile-pin.ts";
 import { stopOutdatedTasks, withHolds, withStackChanges } from "./stack-changes.ts";
 import { type Inventories, type Inventory, isMissingOnNode } from "../volumes/inventory.ts";
 import {
@@ -27,7 +27,6 @@ import {
   recordUnknownVolumes,
   removeLostReplacedVolumes,
 } from "./record-volumes.ts";
-import { reconcileVolumePin } from "./reconcile-pin.ts";
 import { disownReusedVolumes, findReusedVolumes, withReusedVolumesForgotten } from "./reused-volumes.ts";
 
 export function reconcileInventories(

@@ -21,9 +21,9 @@ import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { includesGeneration } from "../model/data-history.ts";
-import type { NodeId } from "../model/ids.ts";
+import type { IdSource, NodeId } from "../model/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
-import type { VolumePin } from "../model/volume-pin.ts";
+import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import {
   type CopyChoice,
@@ -33,14 +33,25 @@ import {
   findSuccessor,
   reportedLineages,
 } from "../volumes/choose-copy.ts";
-import { copiesOf, type DataCopy } from "../volumes/inventory.ts";
+import { copiesOf, type DataCopy, type Inventories } from "../volumes/inventory.ts";
 import { keptDataOf } from "../facts/removed-volumes.ts";
-import type { PinReconcileContext } from "./reconcile-context.ts";
 import { discard } from "../volumes/discard.ts";
 import { makeCurrent, withoutConflict } from "../volumes/make-current.ts";
 import { observe } from "../volumes/observe.ts";
 import { putPin, withFields } from "../volumes/copy-list.ts";
 import { eventOf } from "../commands/command.ts";
+import type { ChangeSet } from "../commands/change-set.ts";
+
+/** What the steps that compare a volume's record with the nodes' reports work on. */
+export type PinReconcileContext = {
+  readonly state: State;
+  readonly inventories: Inventories;
+  readonly changeSet: ChangeSet;
+  readonly nowMs: number;
+  readonly newId: IdSource;
+  /** The hosts that have not reported their volumes since a restore. */
+  readonly unreportedHosts: readonly UnreportedHost[];
+};
 
 /**
  * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node of

@@ -14,7 +14,7 @@ import { parseStagingName } from "../model/staging-volume.ts";
 import { volumeByName } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { copiesOf, isMissingOnNode } from "../volumes/inventory.ts";
-import type { PinReconcileContext } from "./reconcile-context.ts";
+import type { PinReconcileContext } from "./reconcile-pin.ts";
 import { findReusedVolumes } from "./reused-volumes.ts";
 import { holdersOf, nodesWith, pinOf } from "../facts/copies.ts";
 import { makeCurrent } from "../volumes/make-current.ts";

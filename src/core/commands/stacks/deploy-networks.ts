@@ -6,14 +6,8 @@ import { deepEqual } from "../../model/canonical.ts";
 import type { Network, Service } from "../../model/records.ts";
 import type { NetworkSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import {
-  byName,
-  type DeployContext,
-  isOwnedByOtherStack,
-  addStepWithEvent,
-  addStep,
-  nameTakenError,
-} from "./deployment.ts";
+import { addStep, addStepWithEvent, type DeployContext, isOwnedByOtherStack, nameTakenError } from "./deployment.ts";
+import { byName } from "../../model/compare.ts";
 
 export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
   const existing = [...deploy.state.network.values()].find((network) => network.name === spec.name);

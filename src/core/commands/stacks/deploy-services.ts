@@ -23,11 +23,12 @@ import {
 } from "./describe-change.ts";
 import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../image-digests.ts";
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
-import { applySpec, checkPorts, withoutStoppedFlag } from "../services.ts";
+import { applySpec, checkPorts, newService, withoutStoppedFlag } from "../services.ts";
 import { completionRetryOf, deployUnchangedService } from "../retry-rollout.ts";
 import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
 import { versionRecord } from "../versions.ts";
-import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
+import { addStep, type DeployContext, nameTakenError } from "./deployment.ts";
+import { byName } from "../../model/compare.ts";
 
 export function deployService(deploy: DeployContext, spec: ServiceSpec, stackServices: readonly ServiceSpec[]): void {
   const { state } = deploy;
@@ -78,24 +79,12 @@ function withSidecarMode(spec: ServiceSpec, { mode }: Service, stackServices: re
 function createService(deploy: DeployContext, spec: ServiceSpec): void {
   const { context, changeSet } = deploy;
   const id = context.newId<"service">();
-  const { nowMs } = context;
-  const record = {
-    id,
-    name: spec.name,
-    ...(spec.stack === undefined ? {} : { stack: spec.stack }),
-    createdAtMs: nowMs,
-    updatedAtMs: nowMs,
-    mode: spec.mode,
-    version: 1,
-    forceUpdateCount: 0,
-    isRollback: false,
-    changeReason: "created",
-    keepsHostTies: true as const,
+  const record = changeSet.create("service", {
+    ...newService(id, spec, context.nowMs),
     ...(needsVirtualAddress(spec) ? { address: deploy.allocateAddress() } : {}),
     ...portsOf(deploy, spec),
     ...(isJobMode(spec.mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
-  };
-  changeSet.create("service", record);
+  });
   deploy.warnings.push(...hostFolderWarnings(deploy.state, spec));
   changeSet.addChange({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
   const portDescriptions = describeChosenPorts(spec, deploy.ports.get(spec.name) ?? []);

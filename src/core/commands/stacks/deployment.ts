@@ -39,10 +39,6 @@ export function isOwnedByOtherStack(existing: Network | Volume, spec: NetworkSpe
   return !spec.external && existing.stack !== spec.stack;
 }
 
-export function byName(a: { readonly name: string }, b: { readonly name: string }): number {
-  return a.name < b.name ? -1 : 1;
-}
-
 /** Adds a step for a volume or network, together with its event. */
 export function addStepWithEvent(
   deploy: DeployContext,

@@ -18,8 +18,8 @@ import { describeDigestChange } from "../image-digests.ts";
 import { applyRollback, checkNothingRemoved, restartDependents } from "../services.ts";
 import { rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
-import { byName } from "./deployment.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";
+import { byName } from "../../model/compare.ts";
 
 /** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
 export function rollbackStack(name: string): Command<DeployResult> {

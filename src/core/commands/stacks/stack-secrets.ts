@@ -9,10 +9,11 @@ import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/service-
 import type { State } from "../../model/world.ts";
 import { type IncomingSecret, validateStackSecrets, validateSecretVariables } from "../checks/check-secrets.ts";
 import { type CommandContext, standardEvent } from "../command.ts";
-import { byName, type DeployContext } from "./deployment.ts";
+import type { DeployContext } from "./deployment.ts";
 import type { ChangeSet, Unindexed } from "../change-set.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { hasBackupsEncryptedWith, servicesUsingSecret, volumesUsingSecret } from "../secret-users.ts";
+import { byName } from "../../model/compare.ts";
 
 /** Writes the IDs of the current secret values into the services. Throws if a secret is missing or used incorrectly. */
 export function resolveSecrets(

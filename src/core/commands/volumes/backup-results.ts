@@ -289,9 +289,8 @@ export function recordRunFailure(
       : { fromMs: earlierFailurePeriod?.fromMs ?? run.requestedAtMs, untilMs: nowMs };
     const before = run.kind === "backup" && failurePeriod !== undefined ? { ...stored, failurePeriod } : stored;
     const failures = (run.failures ?? 0) + 1;
-    if (!isPermanent && failures < MAX_FAILURES) {
+    if (!isPermanent && failures < MAX_FAILURES)
       return outcomeOf(undefined, [putBackupRecord({ ...before, run: { ...run, failures, message } })]);
-    }
     const rest = withoutRun(before, runId, run.kind);
     // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did
     // not make, because that is detected only after the snapshot has been restored.

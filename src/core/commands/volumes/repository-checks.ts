@@ -22,7 +22,6 @@ import { deepEqual } from "../../model/canonical.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
-import { ChangeSet } from "../change-set.ts";
 import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { findSecretByName } from "../stacks/stack-secrets.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
@@ -93,17 +92,12 @@ export function recordRepositoryCheck(
     const hasOperationBegun = record.run !== undefined || record.lastBackup?.atMs !== recordAtStart.lastBackup?.atMs;
     if (volume === undefined || hasOperationBegun || repositoryCheckKey(state, volume) !== check.settingsKey)
       return unchanged(undefined);
-    const changeSet = new ChangeSet();
-    changeSet.addChange(putBackupRecord({ ...record, repositoryCheck: check }));
-    if (check.failure !== undefined && repositoryCheckFailure(state, volume) === undefined)
-      changeSet.addEvent(
-        eventOf(
-          "volume.backup_blocked",
-          volume,
-          `volume ${volume.name} cannot be backed up: ${describeBackupFailure(state, volume, { ...check, message: check.failure })}`,
-        ),
-      );
-    return changeSet.finish(undefined);
+    const changes = [putBackupRecord({ ...record, repositoryCheck: check })];
+    if (check.failure === undefined || repositoryCheckFailure(state, volume) !== undefined)
+      return outcomeOf(undefined, changes);
+    const reason = describeBackupFailure(state, volume, { ...check, message: check.failure });
+    const event = eventOf("volume.backup_blocked", volume, `volume ${volume.name} cannot be backed up: ${reason}`);
+    return outcomeOf(undefined, changes, [event]);
   };
 }
 

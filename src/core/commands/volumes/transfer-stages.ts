@@ -9,12 +9,12 @@ import { jobsDelayingTransfer, tasksUsingTransfer, transferOf } from "../../fact
 import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
-import type { Volume } from "../../model/records.ts";
+import type { EventDraft, Volume } from "../../model/records.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { upgradeWaitReason } from "../../protocol/volume-operations.ts";
-import { type CommandOutcome, eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
+import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
 import { addUnfinishedMove } from "./unfinished-moves.ts";
 import { isMountedByGlobalService } from "../../facts/volume-users.ts";
@@ -109,7 +109,7 @@ export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: 
     const reason = transfer.from && targetNodeProblem(worldOf(state), nowMs, transfer.volumeIds, transfer.to);
     if (reason !== undefined) throw new DavitError("conflict", reason);
     const { lastError: _failure, ...rest } = transfer;
-    return saveTransfer({ ...rest, isLocked: true });
+    return outcomeOf(undefined, [{ op: "put", kind: "volumeTransfer", record: { ...rest, isLocked: true } }]);
   };
 }
 
@@ -136,28 +136,17 @@ export function recordTransferFailure(id: VolumeTransfer["id"], lastError: strin
     const reason = giveUpReason(transfer, lastError);
     if (reason !== undefined) return cancelTransfer(id, reason)(state);
     const staysLocked = isLocked === true && transfer.from === undefined;
-    const changeSet = new ChangeSet();
     const record = {
       ...rest,
       lastError,
       failedAttempts,
       ...(staysLocked ? { isLocked: true as const } : {}),
     };
-    changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
-    if (transfer.lastError === undefined || isLocked === true)
-      addEvents(
-        changeSet,
-        state,
-        transfer,
-        "volume.transfer_failed",
-        `an attempt failed and will be retried: ${lastError}`,
-      );
-    return changeSet.finish(undefined);
+    const isReported = transfer.lastError === undefined || isLocked === true;
+    const text = `an attempt failed and will be retried: ${lastError}`;
+    const events = isReported ? transferEvents(state, transfer, "volume.transfer_failed", text) : [];
+    return outcomeOf(undefined, [{ op: "put", kind: "volumeTransfer", record }], events);
   };
-}
-
-function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
-  return outcomeOf(undefined, [{ op: "put", kind: "volumeTransfer", record }]);
 }
 
 /**
@@ -268,19 +257,12 @@ function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Vo
 }
 
 /** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */
-export function cancelTransfer<Result = void>(
-  id: VolumeTransfer["id"],
-  reason: string,
-  result?: Result,
-): (state: State) => CommandOutcome<Result> {
+export function cancelTransfer(id: VolumeTransfer["id"], reason: string): Update {
   return (state) => {
-    const changeSet = new ChangeSet();
     const transfer = state.volumeTransfer.get(id);
-    if (transfer !== undefined) {
-      changeSet.addChange({ op: "delete", kind: "volumeTransfer", id });
-      addEvents(changeSet, state, transfer, "volume.transfer_ended", reason);
-    }
-    return changeSet.finish(result as Result);
+    if (transfer === undefined) return unchanged(undefined);
+    const events = transferEvents(state, transfer, "volume.transfer_ended", reason);
+    return outcomeOf(undefined, [{ op: "delete", kind: "volumeTransfer", id }], events);
   };
 }
 
@@ -293,16 +275,15 @@ export function endMoveAndKeepData(move: UnfinishedMove, reason: string): Update
   };
 }
 
-/** Adds one event for each volume of the transfer. */
-function addEvents(
-  changeSet: ChangeSet,
+/** Returns one event for each volume of the transfer. */
+function transferEvents(
   state: State,
   { volumeIds, from, undoFromVolume }: VolumeTransfer,
   type: string,
   text: string,
-): void {
+): readonly EventDraft[] {
   const replacement = undoFromVolume === undefined ? "import of" : `use of ${undoFromVolume} for`;
   const operation = from === undefined ? replacement : "move of";
-  for (const volume of volumeIds.flatMap((id) => state.volume.get(id) ?? []))
-    changeSet.addEvent(eventOf(type, volume, `${operation} volume ${volume.name}: ${text}`));
+  const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
+  return volumes.map((volume) => eventOf(type, volume, `${operation} volume ${volume.name}: ${text}`));
 }

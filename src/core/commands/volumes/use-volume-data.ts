@@ -3,7 +3,7 @@
 
 import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
-import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
+import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
 import { checkNotPaused, transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { clusterOf, nodeName } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -74,10 +74,7 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       requestedVolume.originalName === undefined
         ? requestedVolume
         : findByNameOrId("volume", state.volume.values(), requestedVolume.originalName);
-    const blockReason =
-      clusterOf(state).nodesUnreportedSinceRestore === undefined ? undefined : volumeBlockReason(state, volume);
-    if (blockReason !== undefined)
-      throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
+    if (clusterOf(state).nodesUnreportedSinceRestore !== undefined) checkNotBlocked(state, volume, prefix);
     // If the services also mount a volume whose data was abandoned (`volume forget`), they cannot start on a node with
     // its old copy. So that volume switches to its old copy too.
     const volumes = volumesToSwitch(state, volume, node.id, requestedVolume === volume);
@@ -213,9 +210,7 @@ function useReplacedData(
     throw new DavitError("not_supported", `${prefix}: its agent is too old`, {
       hint: "run davit upgrade, then try again",
     });
-  const blockReason = volumeBlockReason(state, volume);
-  if (blockReason !== undefined)
-    throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
+  checkNotBlocked(state, volume, prefix);
   const userNames = servicesMounting(state, replaced).map(({ name }) => name);
   if (userNames.length > 0)
     throw new DavitError("in_use", `${prefix}: it is used by ${userNames.sort().join(", ")}`, {

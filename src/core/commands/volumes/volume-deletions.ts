@@ -11,7 +11,6 @@ import { optionalField } from "../../model/optional-field.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import { type State, volumeByName } from "../../model/world.ts";
 import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
-import { ChangeSet } from "../change-set.ts";
 import { mayHaveDataOf } from "../../facts/volume-users.ts";
 
 export type DeletionPlan = {
@@ -147,17 +146,9 @@ export function recordDataDeleted(volume: string, nodeId: NodeId, hadData: boole
   return (state) => {
     const deletion = state.volumeDeletion.get(volume);
     if (deletion === undefined) return unchanged(undefined);
-    const changeSet = new ChangeSet();
-    changeSet.addChanges(removeNodeFromDeletion(deletion, nodeId));
-    if (hadData)
-      changeSet.addEvent(
-        eventOf(
-          "volume.data_deleted",
-          { id: volume, name: volume },
-          `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`,
-        ),
-      );
-    return changeSet.finish(undefined);
+    const message = `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`;
+    const events = hadData ? [eventOf("volume.data_deleted", { id: volume, name: volume }, message)] : [];
+    return outcomeOf(undefined, removeNodeFromDeletion(deletion, nodeId), events);
   };
 }
 

@@ -1,6 +1,6 @@
-// Decides which settings of an existing volume a deployment changes. Only one stack controls a volume's `backup`
-// settings and replica settings (`copy`). That stack is the volume's owner or, if there is no owner, the stack that set
-// them. Other stacks only mount the volume. Pure.
+// Decides which settings of an existing volume a deployment changes, and whose they are. Only one stack controls a
+// volume's `backup` settings and replica settings (`copy`). That stack is the volume's owner or, if there is no owner,
+// the stack that set them. Other stacks only mount the volume. Pure.
 
 import { deepEqual } from "../../model/canonical.ts";
 import { optionalField } from "../../model/optional-field.ts";
@@ -8,7 +8,8 @@ import type { Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { Unindexed } from "../change-set.ts";
-import { stacksMounting } from "../../facts/volume-users.ts";
+import { servicesMounting, stacksMounting } from "../../facts/volume-users.ts";
+import type { BackupHooks } from "../../protocol/backup-calls.ts";
 
 type Settings = {
   readonly labels: VolumeSpec["labels"];
@@ -135,4 +136,17 @@ function describeBackupChange({ backup: before }: Settings, { backup: after }: S
 function describeRetention({ keep = {} }: NonNullable<Settings["backup"]>): string {
   const counts = Object.entries(keep).map(([period, count]) => `${period} ${count}`);
   return counts.join(", ") || "all";
+}
+
+/**
+ * Chooses the services whose containers may run the `before` and `after` commands of a volume's backup. The commands
+ * come from one stack's Compose file, so they never run in a container of another stack. If no stack owns the volume,
+ * `configuredByStack` names the stack that manages its backup settings.
+ */
+export function backupHooksOf(state: State, volume: Volume): BackupHooks {
+  const { service, before, after } = volume.backup ?? {};
+  if (service !== undefined) return { services: [service], before, after };
+  const stack = volume.configuredByStack ?? owningStackOf(volume) ?? volume.stack;
+  const mountingServices = servicesMounting(state, volume).filter((candidate) => candidate.stack === stack);
+  return { services: mountingServices.map(({ name }) => name).sort(), before, after };
 }

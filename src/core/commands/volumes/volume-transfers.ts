@@ -3,7 +3,7 @@
 // transfer-stages.ts has the steps that follow. Pure.
 
 import { nodeName } from "../../facts/nodes.ts";
-import { dataNodesOf, holdersOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
+import { dataNodesOf, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
 import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
 import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volume-replicas.ts";
 import {
@@ -213,12 +213,7 @@ function checkNodeCanCopy(
 }
 
 export type ImportInput = { readonly ref: string; readonly node?: string | undefined; readonly worldOf: WorldOf };
-export type ImportTarget = {
-  readonly volume: Volume;
-  readonly node: Node;
-  /** True if the node already has data of the volume, which the import replaces. */
-  readonly replacesData: boolean;
-};
+type VolumeOnNode = { readonly volume: Volume; readonly node: Node };
 
 /**
  * Resolves a volume and the node to read its data from. Throws `conflict` if the node is ambiguous or the data cannot
@@ -228,7 +223,7 @@ export function resolveDataSource(
   state: State,
   { ref, node: nodeRef, worldOf }: ImportInput,
   verb = "export",
-): Omit<ImportTarget, "replacesData"> {
+): VolumeOnNode {
   const volume = resolveDataVolume(state, ref, verb);
   const prefix = `cannot ${verb} ${volume.name}`;
   checkCopyable(volume, prefix);
@@ -247,7 +242,7 @@ export function resolveImportTarget(
   state: State,
   { ref, node: nodeRef, worldOf }: ImportInput,
   verb?: "restore",
-): ImportTarget {
+): VolumeOnNode {
   const volume = resolveDataVolume(state, ref, verb ?? "import into");
   const prefix = verb === undefined ? `cannot import ${volume.name}` : `cannot ${verb} ${volume.name}`;
   checkCopyable(volume, prefix);
@@ -266,14 +261,13 @@ export function resolveImportTarget(
         hint: "try again in a moment",
       },
     );
-  const pin = pinOf(state, volume.id);
-  const nodeIds = nodesWith(pin, "current");
+  const nodeIds = nodesWith(pinOf(state, volume.id), "current");
   const isGlobal = servicesMounting(state, volume).some(({ mode }) => mode.kind === "global");
   if (nodeIds.length > 0 && !nodeIds.includes(node.id) && !isGlobal)
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
       hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
     });
-  return { volume, node, replacesData: holdersOf(pin).includes(node.id) };
+  return { volume, node };
 }
 
 /** Records that the upload is complete. The volume's services then stop until the data is in place. */

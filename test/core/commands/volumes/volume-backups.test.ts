@@ -1,7 +1,7 @@
 // Tests volume backups: when they are due, which kind of run takes precedence, and how runs succeed or fail.
 
 import { expect, test } from "vitest";
-import { backupHooksOf } from "../../../../src/core/commands/volumes/backup-hooks.ts";
+import { backupHooksOf } from "../../../../src/core/commands/volumes/volume-settings.ts";
 import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { nextDueMs, backupReadiness, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";

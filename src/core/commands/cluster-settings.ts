@@ -1,4 +1,5 @@
-// Defines the command that replaces the list of load balancers which may name their clients to the ingress. Pure.
+// Defines the commands that change one setting in the cluster's record: the trusted load balancers, the retention of
+// logs, and IPv6. Pure.
 
 import { clusterOf, nodeNamesWithout, putCluster } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -7,7 +8,10 @@ import { addressProblems, type TrustedProxies } from "../model/ingress.ts";
 import { overlaps } from "../model/ip-address.ts";
 import type { State } from "../model/world.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "./command.ts";
+import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../model/log-retention.ts";
+import { describeSize } from "../model/sizes.ts";
 
+/** Replaces the list of load balancers which may name their clients to the ingress. */
 export function setTrustedProxies(input: TrustedProxies): Command<undefined> {
   return (state) => {
     const { trustedProxies: previous, ...cluster } = clusterOf(state);
@@ -41,4 +45,36 @@ function checkCanTrust(state: State, addresses: readonly string[]): void {
     throw new DavitError("not_supported", `cannot trust a load balancer: the agent on ${olderNodes} is too old`, {
       hint: "run davit upgrade",
     });
+}
+
+export function logRetentionOf(state: State): LogRetention {
+  return clusterOf(state).logRetention ?? DEFAULT_LOG_RETENTION;
+}
+
+/** Changes the given age or size limit for the logs of removed containers, and keeps the other. */
+export function setLogRetention(limits: Partial<LogRetention>): Command<LogRetention> {
+  return (state) => {
+    const cluster = clusterOf(state);
+    const before = logRetentionOf(state);
+    const logRetention = { ...before, ...limits };
+    if (logRetention.maxAgeMs === before.maxAgeMs && logRetention.maxBytes === before.maxBytes)
+      return unchanged(before);
+    const hours = Number((logRetention.maxAgeMs / 3_600_000).toFixed(3));
+    const message = isRetentionEnabled(logRetention)
+      ? `nodes keep the logs of removed containers for ${hours} h, at most ${describeSize(logRetention.maxBytes)} each`
+      : "nodes keep no logs of removed containers";
+    const event = eventOf("cluster.log_retention_changed", cluster, message);
+    return outcomeOf(logRetention, [putCluster({ ...cluster, logRetention })], [event]);
+  };
+}
+
+/** Turns IPv6 on or off for the ingress and published ports. */
+export function setIpv6(isEnabled: boolean): Command<undefined> {
+  return (state) => {
+    const cluster = clusterOf(state);
+    if (isEnabled === (cluster.ipv6 === true)) return unchanged(undefined);
+    const message = `IPv6 is ${isEnabled ? "on" : "off"} for the ingress and published ports`;
+    const event = eventOf("cluster.ipv6_changed", cluster, message);
+    return outcomeOf(undefined, [putCluster({ ...cluster, ipv6: isEnabled })], [event]);
+  };
 }
