@@ -72,7 +72,7 @@ test("a replica waits for the data that `volume rm --keep-data` left, and `volum
   await coordinator.must(["node", "pause", home]);
   const scaled = await coordinator.cli(["service", "scale", "kept_db=1"]);
   expect(scaled.exitCode).not.toBe(0);
-  await coordinator.must(["volume", "forget", "kept_data.1", "--yes"]);
+  await coordinator.must(["volume", "forget", "kept_data.1"]);
   await stack.untilHealthy("db", 1);
   await coordinator.must(["node", "activate", home]);
   expect(scaled.stderr).toContain(`kept_data.1 was removed without its data, which is still on ${home}`);
