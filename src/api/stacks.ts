@@ -25,7 +25,7 @@ import { serviceViews } from "./service-views.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
-import { existingDataWarning, findExistingData, withExistingData } from "./volumes/existing-data.ts";
+import { checkNotInUse, existingDataWarning, findExistingData, withExistingData } from "./volumes/existing-data.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -91,6 +91,7 @@ function deployHandler(
       encryptSecrets(backend, `deploy ${name}`, secrets),
     );
     const existingData = await findExistingData(deps, actor, spec.volumes);
+    if (query.dryRun !== true) await checkNotInUse(deps, existingData);
     const incompleteImages = new Set(spec.services.some(hasAssets) ? await findIncompleteImages(deps, name) : []);
     const guardedDeploy = ifStackUnchanged(
       name,

@@ -627,6 +627,19 @@ test.each(["n1", "n2"])("a new volume gets the data of a Docker volume of that n
   expect(JSON.stringify(await deploy(client, stack))).not.toContain("already exists");
 });
 
+test("a deployment is refused while a container uses the Docker volume that it would get, but a dry run is not", async () => {
+  const { backend, client } = await serve();
+  join(backend, "n1");
+  backend.foreignVolumes.set("n1", ["shop_data"]);
+  backend.refuseMove = () => {
+    throw new DavitError("conflict", "container old uses volume shop_data");
+  };
+  const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  await client("PUT /v1/stacks/{name}", { name: "shop", body, dryRun: true });
+  await expect(deploy(client, body)).rejects.toThrow("cannot deploy: on n1, container old uses");
+  expect(backend.model.state.volume.size).toBe(0);
+});
+
 test("a service waits for the node with a Docker volume of its volume's name, until the user lets it start empty", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);

@@ -8,6 +8,8 @@ import { uncopyableReason } from "../../core/facts/volume-transfers.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import type { Actor } from "../context.ts";
+import { answerWithin } from "../answer-within.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { observe } from "../../core/volumes/observe.ts";
 import { pinOf } from "../../core/facts/copies.ts";
@@ -45,6 +47,20 @@ export async function findExistingData(
     const withData = nodes.filter((_, index) => found[index]?.includes(candidate.dockerVolume));
     return withData.length === 0 ? [] : { ...candidate, nodes: withData };
   });
+}
+
+/** Rejects with `conflict` if a container still writes to the data. A node that cannot check does not stop the deployment. */
+export async function checkNotInUse(
+  { backend, options }: ApiDependencies,
+  existing: readonly ExistingData[],
+): Promise<void> {
+  const check = (node: Node, name: string): Promise<void> =>
+    backend.checkOldData(node.id, name).catch((error: unknown) => {
+      if (error instanceof DavitError && error.code === "conflict")
+        throw new DavitError("conflict", `cannot deploy: on ${node.name}, ${error.message}`, { hint: error.hint });
+    });
+  const checks = existing.flatMap(({ dockerVolume, nodes }) => nodes.map((node) => check(node, dockerVolume)));
+  await answerWithin(options.clock, ANSWER_TIMEOUT_MS, Promise.all(checks), []);
 }
 
 /** Lists the data as foreign copies of the volumes that the command creates. */

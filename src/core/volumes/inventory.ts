@@ -2,7 +2,7 @@
 
 import { hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { unfinishedMovesOf } from "../facts/staging-volumes.ts";
-import { createdNodesOf, holdersOf, isDataMissing, nodesUsingVolume, nodesWith } from "../facts/copies.ts";
+import { createdNodesOf, isDataMissing, nodesUsingVolume, nodesWith } from "../facts/copies.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { State } from "../model/world.ts";
@@ -61,7 +61,7 @@ export function inventoryCacheKeys(state: State): ReadonlyMap<NodeId, string> {
   };
   for (const pin of state.volumePin.values())
     add(
-      holdersOf(pin),
+      nodesWith(pin, "current", "inactive", "foreign"),
       pin.id,
       nodesWith(pin, "current"),
       createdNodesOf(pin),

@@ -9,7 +9,10 @@ import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { HistoryCluster } from "./history-cluster.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { withExistingData } from "../../../src/api/volumes/existing-data.ts";
 
 /** Long enough for every node to list its volumes again. */
 const REFRESH_TURN_MS = 20_000;
@@ -77,4 +80,15 @@ test("after `volume forget`, a task gets other data only if the user chooses it"
   await cluster.use("data", "n2");
   expect(await cluster.write("b")).toEqual(["other", "b"]);
   expect(cluster.view().otherDataOn).toBeUndefined();
+});
+
+test("a node's list from before its Docker volume existed does not let a new volume start elsewhere", async () => {
+  const cluster = new HistoryCluster();
+  await cluster.write("a");
+  cluster.disk("n2").put("logs", ["from Compose"]);
+  cluster.shop.world.availability(asId("n2"), "pause");
+  const stack = stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "logs" })]);
+  const nodes = [cluster.shop.world.state.node.get("n2") ?? expect.fail("no node")];
+  await cluster.run(withExistingData([{ volume: "logs", dockerVolume: "logs", nodes }], deployStack(stack)));
+  expect(cluster.view("logs")).toMatchObject({ nodes: [], otherDataOn: ["n2"] });
 });

@@ -34,6 +34,20 @@ test("a preview warns of a Docker volume that existed before it, and `stack rm -
   expect(await lab.on("n1", `cat ${logOf("pr_data")}`)).toBe("earlier");
 }, 300_000);
 
+test("a service waits for the host with a Docker volume from Compose, and gets it once no container uses it", async () => {
+  const stack = new LabStack(cluster, "moved");
+  await lab.on("n2", `docker volume create moved_data && echo earlier > ${logOf("moved_data")}`);
+  await lab.on("n2", `docker run -d --name old -v moved_data:/data ${stack.image("v1")}`);
+  const db = database(stack, LOG_START);
+  expect((await stack.deploy({ db }, [], ["data"])).stderr).toContain("on n2, container old uses volume moved_data");
+  await lab.on("n2", "docker rm -f old");
+  const elsewhere = { ...db, deploy: { placement: { constraints: ["node.hostname != n2"] } } };
+  expect((await stack.deploy({ db: elsewhere }, [], ["data"])).exitCode).not.toBe(0);
+  await stack.mustDeploy({ db }, ["data"]);
+  expect(await lab.on("n2", `cat ${logOf("moved_data")}`)).toBe("earlier\nstarted");
+  await stack.remove();
+}, 300_000);
+
 test("a deletion that waits for a user's own container keeps what that container writes meanwhile", async () => {
   const stack = new LabStack(cluster, "mine");
   const db = { ...database(stack), deploy: { placement: { constraints: ["node.hostname == n1"] } } };
