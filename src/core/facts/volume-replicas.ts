@@ -11,7 +11,7 @@ import { copiesWith, copyOn, isWithoutCurrentCopy, nodesWith, pinOf } from "./co
 import { withSetFields } from "../model/set-fields.ts";
 
 /** Why davit does not choose a node with stale data for a move or a replica. */
-export const OLD_COPY_REASON = "it has old data, which davit volume prune deletes";
+export const OLD_COPY_REASON = "it has old data, which davit volume prune VOLUME deletes";
 export const OTHER_DATA_REASON = "it has a Docker volume of that name that davit did not make";
 
 /**

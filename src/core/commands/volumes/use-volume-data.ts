@@ -190,7 +190,7 @@ function useOldCopy(
         volumeToSwitch === volume &&
         dataNodesOf(state.volumePin.get(id)).every((nodeId) => presence.get(nodeId) === "ready"),
     });
-    const message = `volume ${name} is used on ${node.name} from now on; its old data stays until you run davit volume prune`;
+    const message = `volume ${name} is used on ${node.name} from now on; its old data stays until you run davit volume prune ${name}`;
     changeSet.addEvent(eventOf("volume.located", { id, name }, message));
   }
   return changeSet.finish(volume);
