@@ -636,7 +636,7 @@ test("a deployment is refused while a container uses the Docker volume that it w
   };
   const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
   await client("PUT /v1/stacks/{name}", { name: "shop", body, dryRun: true });
-  await expect(deploy(client, body)).rejects.toThrow("cannot deploy: on n1, container old uses");
+  await expect(deploy(client, body)).rejects.toThrow("cannot deploy: container old uses");
   expect(backend.model.state.volume.size).toBe(0);
 });
 

@@ -57,7 +57,7 @@ export async function checkNotInUse(
   const check = (node: Node, name: string): Promise<void> =>
     backend.checkOldData(node.id, name).catch((error: unknown) => {
       if (error instanceof DavitError && error.code === "conflict")
-        throw new DavitError("conflict", `cannot deploy: on ${node.name}, ${error.message}`, { hint: error.hint });
+        throw new DavitError("conflict", `cannot deploy: ${error.message}`, { hint: error.hint });
     });
   const checks = existing.flatMap(({ dockerVolume, nodes }) => nodes.map((node) => check(node, dockerVolume)));
   await answerWithin(options.clock, ANSWER_TIMEOUT_MS, Promise.all(checks), []);
