@@ -31,6 +31,7 @@ export class IngressHost {
   owners: Record<string, string> = {};
   ipv6Owners: Record<string, string> = {};
   isIpv6Available = true;
+  coreCount = 4;
 
   /** Creates an ingress controller. A second controller on the same host simulates an agent restart. */
   newController(): IngressController {
@@ -47,6 +48,7 @@ export class IngressHost {
       portOwners: () => (port) => this.owners[port],
       ipv6PortOwners: () => (port) => this.ipv6Owners[port],
       isIpv6Available: () => this.isIpv6Available,
+      coreCount: this.coreCount,
     });
   }
 }

@@ -26,6 +26,8 @@ export type GlobalSettings = {
   readonly isLogged: boolean;
   /** The proxy also listens on IPv6. Unlike the other settings, this one never stays on for longer than it is wanted. */
   readonly hasIpv6?: boolean;
+  /** Without it, the proxy has a thread for each core. */
+  readonly hasOneThread?: boolean;
   readonly trusted?: TrustedProxies | undefined;
 };
 

@@ -1,5 +1,6 @@
 // Creates the ingress controller with the real host's files, systemd unit and proxy socket.
 
+import { availableParallelism } from "node:os";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Hasher } from "../../../../src/ports/hasher.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -36,5 +37,6 @@ export function createIngress(deps: {
     ipv6PortOwners: () => createPortOwnerLookup(readListeners("ipv6")),
     // The loopback address counts, so the proxy needs no reload when the host gets its public address after a boot.
     isIpv6Available: () => readIpv6Addresses().length > 0,
+    coreCount: availableParallelism(),
   });
 }

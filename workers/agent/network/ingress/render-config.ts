@@ -88,7 +88,7 @@ export function globalSettingsFor(routes: readonly Pick<ProxyRoute, "spec">[]): 
  */
 export function renderGlobalSections(
   { directory, runtimeDirectory }: IngressPaths,
-  { hasTcp, isLogged, hasIpv6 = false, trusted }: GlobalSettings,
+  { hasTcp, isLogged, hasIpv6 = false, hasOneThread = false, trusted }: GlobalSettings,
   signature?: string,
 ): string {
   const routesMapPath = `${directory}/${ROUTES_MAP}`;
@@ -96,7 +96,7 @@ export function renderGlobalSections(
   const internalSocket = httpsSocket(runtimeDirectory);
   const tls = `ssl crt-list ${directory}/${CERTIFICATE_LIST} alpn h2,http/1.1 strict-sni`;
   return `# Written by davit: changes are lost.
-${renderProcessSettings(signature)}
+${renderProcessSettings(signature)}${hasOneThread ? "\n  nbthread 1" : ""}
 
 ${renderCounterPeers(runtimeDirectory)}
 
