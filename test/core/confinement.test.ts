@@ -65,8 +65,8 @@ test("when a backup is refused, a confined token gets the advice to run `volume 
   expect(textFilter(initialState(), "shop")(message)).toContain("davit volume restore shop_data. If");
 });
 
-test("docs/security.md describes every kind of grant", () => {
-  const page = readFileSync(join(import.meta.dirname, "../../docs/security.md"), "utf8");
+test("docs/tenants.md describes every kind of grant", () => {
+  const page = readFileSync(join(import.meta.dirname, "../../docs/tenants.md"), "utf8");
   expect(GRANT_KINDS.filter((kind) => !new RegExp(`^\\|[^|]*\`${kind}[=\`]`, "m").test(page))).toEqual([]);
 });
 
