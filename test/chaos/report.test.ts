@@ -4,7 +4,10 @@ import { expect, test } from "vitest";
 import {
   type Attempt,
   findingsOf,
+  FOOTPRINT_HEADER,
+  footprintLine,
   longestOutage,
+  parseFootprints,
   parseWriterLog,
   type PrimaryClaim,
   renderReport,
@@ -43,9 +46,14 @@ const GOOD_RUN: RunRecord = {
   labErrors: [],
   claims: [claim("n1", 1, 0, 10), claim("n2", 2, 9_000, 9_010)],
   writerLines: [...parseWriterLog("1 1.00 .\n", "n1"), ...parseWriterLog("2 30.00 .\n", "n2")],
+  footprints: [
+    ...parseFootprints("davit 90-500 61440 30 2048\ndavit-agent 91-510 40960 20 512\n", "n1", 0),
+    ...parseFootprints("davit 90-500 92160 45 4096\n", "n1", 60_000),
+    ...parseFootprints("davit 90-9000 71680 28 3072\ndavit-agent 91-510 43008 21 512\n", "n1", 120_000),
+  ],
 };
 
-test("the chaos test's report shows faults by kind, lost requests, the longest outages and the number of acknowledged writes", () => {
+test("the chaos test's report shows faults by kind, lost requests, the longest outages, what each process used and the number of acknowledged writes", () => {
   expect(renderReport(GOOD_RUN).split("\n")).toEqual([
     "seed 7, 5 hosts, 1 rounds in 1.0 minutes",
     "",
@@ -56,10 +64,22 @@ test("the chaos test's report shows faults by kind, lost requests, the longest o
     "web       9         6     3.3 s           1",
     "function  3         0     none",
     "",
+    "first / last / highest  processes  memory in MiB  open files    data folder in MiB",
+    "agent on n1             1          40 / 42 / 42   20 / 21 / 21  0.5 / 0.5 / 0.5",
+    "coordinator on n1       2          60 / 70 / 90   30 / 28 / 45  2.0 / 3.0 / 4.0",
+    "",
     "acknowledged: 30 changes, 2 deployments, 20 rows",
     "lost: 0 changes or deployments, 0 rows",
     "",
     "passed",
+  ]);
+});
+
+test("the chaos test writes a line for each sample, and skips a process that ended while it was measured", () => {
+  const samples = parseFootprints("davit 90-500  1 2048\ndavit-agent 91-510 40960 20 512\n", "n2", 61_400);
+  expect([FOOTPRINT_HEADER, ...samples.map(footprintLine)].map((line) => line.split("\t"))).toEqual([
+    ["seconds", "host", "program", "process", "memory_kib", "open_files", "disk_kib"],
+    ["61", "n2", "agent", "91-510", "40960", "20", "512"],
   ]);
 });
 

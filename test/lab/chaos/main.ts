@@ -49,7 +49,9 @@ async function runChaos({ minutes, seed, hosts, keep }: Options): Promise<number
     const record = await chaos.run(minutes * 60_000);
     const report = renderReport(record);
     writeFileSync(join(folder, "report.txt"), `${report}\n`);
-    console.log(`\n${report}\n\nThe report and each lost request are in ${folder}`);
+    console.log(
+      `\n${report}\n\nThe report, each lost request and the samples of memory, files and disk use are in ${folder}`,
+    );
     if (findingsOf(record).length > 0) return 1;
     return interrupt.signal.aborted ? 130 : 0;
   } catch (error) {

@@ -17,6 +17,20 @@ export type PrimaryClaim = {
 /** A line that the service with `on_lease_lost: stop` has written. */
 export type WriterLine = { readonly token: bigint; readonly atMs: number; readonly host: string };
 
+/** What a coordinator or an agent uses at one moment. */
+export type Footprint = {
+  readonly atMs: number;
+  readonly host: string;
+  readonly program: "coordinator" | "agent";
+  /** The ID and the start time of the process. Faults restart it, and a host that boots gives out the same IDs again. */
+  readonly process: string;
+  /** RssAnon, which leaves out the pages of the binary. */
+  readonly memoryKib: number;
+  readonly openFiles: number;
+  /** The size of its data folder. */
+  readonly diskKib: number;
+};
+
 export type RoundRecord = {
   readonly faults: readonly Fault[];
   readonly startMs: number;
@@ -43,6 +57,8 @@ export type RunRecord = {
   readonly labErrors: readonly string[];
   readonly claims: readonly PrimaryClaim[];
   readonly writerLines: readonly WriterLine[];
+  /** Oldest first. */
+  readonly footprints: readonly Footprint[];
 };
 
 /** The time between two attempts for one service. */
@@ -134,6 +150,27 @@ export function parseWriterLog(text: string, host: string): readonly WriterLine[
   }));
 }
 
+/** Reads the output of footprint.sh. Skips the line of a process that ended while it was measured. */
+export function parseFootprints(text: string, host: string, atMs: number): readonly Footprint[] {
+  return [...text.matchAll(/^(davit|davit-agent) (\d+-\d+) (\d+) (\d+) (\d+)$/gm)].map(
+    ([, unit, process = "", memory, files, disk]) => ({
+      atMs,
+      host,
+      program: unit === "davit" ? "coordinator" : "agent",
+      process,
+      memoryKib: Number(memory),
+      openFiles: Number(files),
+      diskKib: Number(disk),
+    }),
+  );
+}
+
+export const FOOTPRINT_HEADER = "seconds\thost\tprogram\tprocess\tmemory_kib\topen_files\tdisk_kib";
+
+export function footprintLine({ atMs, host, program, process, memoryKib, openFiles, diskKib }: Footprint): string {
+  return [Math.round(atMs / 1_000), host, program, process, memoryKib, openFiles, diskKib].join("\t");
+}
+
 export type Outage = { readonly startMs: number; readonly durationMs: number };
 
 /** An outage lasts from the start of a failed attempt until the next one is due after the last failure in a row. */
@@ -157,6 +194,10 @@ export function renderReport(run: RunRecord): string {
     `seed ${run.seed}, ${run.hosts} hosts, ${rounds.length} rounds in ${minutes.toFixed(1)} minutes`,
     renderTable(["fault", "times", "on a coordinator's host", "slowest healing"], faultRows(rounds)),
     renderTable(["service", "requests", "lost", "longest outage", "in round"], serviceRows(run)),
+    renderTable(
+      ["first / last / highest", "processes", "memory in MiB", "open files", "data folder in MiB"],
+      footprintRows(run.footprints),
+    ),
     [
       `acknowledged: ${acknowledged.changes} changes, ${acknowledged.deployments} deployments, ${acknowledged.rows} rows`,
       `lost: ${run.lostChanges.length} changes or deployments, ${run.lostRows.length} rows`,
@@ -185,6 +226,25 @@ function serviceRows(run: RunRecord): readonly (readonly string[])[] {
       ? [service, ...counts, "none", ""]
       : [service, ...counts, seconds(outage.durationMs), `${roundAt(run, outage.startMs)}`];
   });
+}
+
+function footprintRows(footprints: readonly Footprint[]): readonly (readonly string[])[] {
+  const groups = Map.groupBy(footprints, ({ program, host }) => `${program} on ${host}`);
+  return [...groups]
+    .sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true }))
+    .map(([name, samples]) => {
+      const cell = (valueOf: (sample: Footprint) => number, digits = 0): string => {
+        const values = samples.map(valueOf);
+        return [values[0], values.at(-1), Math.max(...values)].map((value) => value?.toFixed(digits)).join(" / ");
+      };
+      return [
+        name,
+        `${new Set(samples.map(({ process }) => process)).size}`,
+        cell(({ memoryKib }) => memoryKib / 1_024),
+        cell(({ openFiles }) => openFiles),
+        cell(({ diskKib }) => diskKib / 1_024, 1),
+      ];
+    });
 }
 
 export function seconds(ms: number): string {

@@ -14,6 +14,7 @@ import { callApi } from "./api.ts";
 import { Attempts, nowMs, pause } from "./attempts.ts";
 import { Changes } from "./changes.ts";
 import { FAULT_STEPS } from "./faults.ts";
+import { Footprints } from "./footprints.ts";
 import { findUnhealed, readRoles } from "./health.ts";
 import { Ledger } from "./ledger.ts";
 import { findingsOf, parseWriterLog, type RoundRecord, type RunRecord, seconds } from "./report.ts";
@@ -35,13 +36,14 @@ export class ChaosRun {
   readonly #attempts = new Attempts((line) => appendFileSync(join(this.#folder, "lost-requests.txt"), `${line}\n`));
   readonly #changes: Changes;
   readonly #ledger: Ledger;
+  readonly #footprints: Footprints;
   readonly #rounds: RoundRecord[] = [];
   readonly #labErrors: string[] = [];
   /** The hosts that get no requests, from their fault until the cluster has healed. */
   readonly #away = new Set<string>();
   #roles: HostRoles | undefined;
 
-  /** `folder` gets the journals and the list of lost requests. `interrupt` ends the faults and the run early. */
+  /** `folder` gets the journals, footprints and lost requests. `interrupt` ends the faults and the run early. */
   constructor(cluster: PairCluster, seed: string, folder: string, interrupt: AbortSignal) {
     this.#cluster = cluster;
     this.#seed = seed;
@@ -49,6 +51,7 @@ export class ChaosRun {
     this.#interrupt = interrupt;
     this.#changes = new Changes(cluster, (host) => this.#away.has(host));
     this.#ledger = new Ledger(this.#addressFor);
+    this.#footprints = new Footprints(cluster, join(folder, "footprints.tsv"));
   }
 
   readonly #addressFor = (count: number): string => {
@@ -81,6 +84,7 @@ export class ChaosRun {
     startVisitor(this.#attempts, floatingAddress(this.#cluster.lab));
     this.#ledger.start(this.#attempts);
     this.#changes.start(this.#attempts);
+    this.#footprints.start(this.#attempts);
     let findings: readonly string[] = [];
     try {
       while (nowMs() < untilMs && !this.#interrupt.aborted && this.#roles !== undefined) {
@@ -96,6 +100,7 @@ export class ChaosRun {
       await this.#attempts.stop();
       this.#ledger.close();
     }
+    await this.#footprints.sample();
     return this.#record();
   }
 
@@ -188,6 +193,7 @@ export class ChaosRun {
       lostRows: [...this.#ledger.lost],
       labErrors: this.#labErrors,
       claims: changes.claims,
+      footprints: this.#footprints.samples,
       writerLines: nodes.flatMap((host) => {
         const path = join(diskOf(lab, host), "containers", "one-writer.log");
         return existsSync(path) ? parseWriterLog(readFileSync(path, "utf8"), host) : [];
