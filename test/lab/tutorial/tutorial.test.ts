@@ -1,6 +1,6 @@
 // Runs the commands of docs/tutorial.md as they are printed, on three bare hosts, as a user with sudo whose key is
 // only in an ssh-agent. Only the first block differs: the reader puts their own addresses there.
-// The lab's registry stands in for Docker Hub, with Debian's PostgreSQL.
+// The lab's registry stands in for Docker Hub, with Debian's PostgreSQL and the Bun that runs this test.
 
 import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -9,6 +9,7 @@ import { BINARY, cleanLab } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../laptop.ts";
 import { pushPostgres } from "../postgres-image.ts";
+import { pushBun } from "./bun-image.ts";
 import { runBlock } from "./reader-shell.ts";
 import { readSteps } from "./steps.ts";
 
@@ -28,6 +29,7 @@ beforeAll(async () => {
   // This image requires a password, but does not give it to the database's user.
   const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
   await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
+  await pushBun(lab, "oven/bun:1");
   await lab.up(HOSTS.length, "bare");
   const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
   for (const host of HOSTS) {
