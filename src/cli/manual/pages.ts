@@ -5,6 +5,7 @@ import topics from "../../../docs/README.md" with { type: "text" };
 import api from "../../../docs/api.md" with { type: "text" };
 import autoscaling from "../../../docs/autoscaling.md" with { type: "text" };
 import backup from "../../../docs/backup.md" with { type: "text" };
+import badDays from "../../../docs/bad-days.md" with { type: "text" };
 import ci from "../../../docs/ci.md" with { type: "text" };
 import cli from "../../../docs/cli.md" with { type: "text" };
 import commands from "../../../docs/commands.md" with { type: "text" };
@@ -37,6 +38,7 @@ import scheduling from "../../../docs/scheduling.md" with { type: "text" };
 import secrets from "../../../docs/secrets.md" with { type: "text" };
 import security from "../../../docs/security.md" with { type: "text" };
 import standby from "../../../docs/standby.md" with { type: "text" };
+import tenants from "../../../docs/tenants.md" with { type: "text" };
 import troubleshooting from "../../../docs/troubleshooting.md" with { type: "text" };
 import tutorial from "../../../docs/tutorial.md" with { type: "text" };
 import upgrades from "../../../docs/upgrades.md" with { type: "text" };
@@ -50,6 +52,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     api,
     autoscaling,
     backup,
+    "bad-days": badDays,
     ci,
     cli,
     commands,
@@ -82,6 +85,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     secrets,
     security,
     standby,
+    tenants,
     troubleshooting,
     tutorial,
     upgrades,
