@@ -12,15 +12,15 @@ async function output(...argv: string[]): Promise<string> {
 test("`davit help TOPIC` prints the page, with commands in place of its links", async () => {
   const page = await output("help", "concepts");
   expect(page).toMatch(/^# Concepts\n/);
-  expect(page).toContain("and `davit help troubleshooting` goes by symptom");
+  expect(page).toContain("\n`davit help troubleshooting` goes by symptom");
   expect(page).toContain('published port (`davit help network`, under "published ports")');
   expect(page).not.toContain("](");
 });
 
 test("`davit help topics` lists the pages, and says which ones are only in the sources", async () => {
   const index = await output("help", "topics");
-  expect(index).toContain("| `davit help tutorial` |");
-  expect(index).toContain("| docs/internals.md in davit's sources |");
+  expect(index).toContain("Tutorial (`davit help tutorial`)");
+  expect(index).toContain("Internals (docs/internals.md in davit's sources)");
 });
 
 test("if a command has the name of a page, `davit help` prints the command's help and then the page", async () => {
