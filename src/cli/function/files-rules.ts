@@ -1,5 +1,6 @@
 // Holds the rules for the project files that are uploaded with a function: which strings of a source may be paths,
-// which names are never sent, and how a module learns its own folder after bundling. Pure.
+// which names are never sent, and how a module learns its own folder after bundling. These rules decide what deployed
+// bundles contain, so changing them replaces tasks at the next deployment. Pure.
 
 import { relative } from "node:path";
 import { BUNDLE_FOLDER, BUNDLE_MAIN } from "../../core/model/function.ts";

@@ -70,7 +70,8 @@ function startingSlotsOf(world: World, tasks: readonly Task[]): readonly number[
 
 /**
  * Returns how many of `taskCount` additional tasks fit on the nodes. Simulates the planner's placement on a private
- * copy of the nodes' usage.
+ * copy of the nodes' usage. A service must not grow beyond that, because a task without a node would block its next
+ * update.
  */
 function roomFor(world: World, { service, version, count }: AutoscaledService, taskCount: number, nowMs: number): Room {
   const usage = new ClusterUsage(world.state, world.routesGeneration > 0);

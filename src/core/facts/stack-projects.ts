@@ -1,6 +1,7 @@
 // Decides whether a deployed stack belongs to another project than a local folder. Two projects whose folders have the
 // same name, such as `docker` or `dist`, get the same stack name. The stack's recorded project decides where it can.
-// Otherwise the services and addresses are compared. Pure.
+// Otherwise the services and addresses are compared. The CLI makes this comparison, because only it knows where the
+// name came from, and it must ask before it builds images under that name. Pure.
 
 import type { StackProject } from "../../contract/service-spec.ts";
 

@@ -1,6 +1,7 @@
 // Describes the difference between two versions of the routes in few bytes, and rebuilds the newer version from it.
 // Every node receives every change, so a changed service lists only the tasks that were added or removed. Values of one
-// kind stand together in one list, because such lists compress well. Pure.
+// kind stand together in one list, because such lists compress well. A change is compressed once for all nodes, whereas
+// compression by SSH would repeat the work for each. Pure.
 
 import { asId, idAfterStep, stepBetweenIds } from "../model/ids.ts";
 import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes } from "../model/routes.ts";

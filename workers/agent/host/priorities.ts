@@ -13,7 +13,8 @@ const PRIORITY_FILE = "10-davit-priority.conf";
 /**
  * The CPU and disk weights for davit's units. Each container has the weight 100, so the CPU weight must exceed that of
  * dozens of busy containers together. Backups, copies of volumes and searches in logs do not get these weights, because
- * they run outside the agent's systemd unit (see low-priority.ts).
+ * they run outside the agent's systemd unit (see low-priority.ts). The disk weight takes effect only with the I/O
+ * scheduler BFQ or with `io.cost`.
  */
 const WEIGHTS = "CPUWeight=10000\nIOWeight=500";
 /**

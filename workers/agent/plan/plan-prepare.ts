@@ -277,7 +277,10 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   });
 }
 
-/** Waits if another task's container holds a port. Rejects the attempt if another program on the host uses the port. */
+/**
+ * Waits if another task's container holds a port. Rejects the attempt if another program on the host uses the port.
+ * Docker would not name that program, and would divert the port's new connections for a moment.
+ */
 function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation {
   for (const port of assignment.hostPorts) {
     const portKey = `${port.published}/${port.protocol}`;

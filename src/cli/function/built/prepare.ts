@@ -1,5 +1,6 @@
 // Chooses the form of a function. A project is sent as it is, and its bundle is only a loader for its start file. A
-// single file, a Worker, and sources that must be compiled are bundled.
+// single file, a Worker, and sources that must be compiled are bundled. Projects are not bundled, because no search of
+// their sources finds everything that bundling would break.
 
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, join, relative } from "node:path";

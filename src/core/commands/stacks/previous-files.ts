@@ -1,5 +1,6 @@
 // Gives a function's new version the files of the version before as a second mount. The runtime serves their hashed
-// assets, so that a page that was loaded before the update still finds its scripts. Pure.
+// assets, so that a page that was loaded before the update still finds its scripts. Assets that were copied from
+// running tasks instead would be lost at a restart. Pure.
 
 import { currentVersion } from "../../facts/current-version.ts";
 import { phaseOf } from "../../facts/rollouts.ts";

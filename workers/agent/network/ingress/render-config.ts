@@ -188,7 +188,10 @@ ${hasAccessLog ? "" : `  http-request allow if ${isDone}\n`}  http-request set-v
   http-request return status 404 content-type text/plain string "no route leads from this host and path" ${unlessFound}`;
 }
 
-/** Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend. */
+/**
+ * Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend.
+ * That costs a second connection through the proxy, so the frontend exists only while a route needs it.
+ */
 function renderPassthroughFrontend(
   routesMapPath: string,
   internalSocket: string,

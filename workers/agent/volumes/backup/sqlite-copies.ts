@@ -1,5 +1,6 @@
 // The backup of a function (code that runs in davit's own runtime) has a folder with consistent copies of its SQLite
 // files. A restore puts these copies in place before any task gets the data, so they never replace a later write.
+// Locking the databases for the whole backup would block their writers.
 
 import { chmod, chown, lstat, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,7 +1,7 @@
 // Describes and creates the staging volume, a temporary volume on the target node that receives a copy. When a replica
 // (a standby copy of a volume) is synced, the staging volume is first filled with hard links to the files of the
 // previous replica. `rsync` replaces a changed file by renaming a new file over it, so the previous replica never
-// changes.
+// changes. A sync therefore needs free space for all changed files.
 
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
