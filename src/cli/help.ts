@@ -73,7 +73,7 @@ export function helpFlags(): Readonly<Record<string, StricliIntegration<CliConte
   return { help: flag("h"), helpAll: flag("H") };
 }
 
-function usageOf(commandPath: readonly string[], { parameters }: CommandHelp): string {
+export function usageOf(commandPath: readonly string[], { parameters }: CommandHelp): string {
   const flags = Object.entries(parameters.flags ?? {});
   const required = flags
     .filter(([, flag]) => isRequired(flag))
@@ -92,7 +92,7 @@ function argumentsOf(positional: CommandHelp["parameters"]["positional"]): reado
   return [(positional.minimum ?? 0) === 0 ? `[${placeholder}...]` : `${placeholder}...`];
 }
 
-function argumentRows({ parameters: { positional } }: CommandHelp): readonly Row[] {
+export function argumentRows({ parameters: { positional } }: CommandHelp): readonly Row[] {
   if (positional === undefined) return [];
   const parameters = positional.kind === "tuple" ? positional.parameters : [positional.parameter];
   return parameters.map(({ placeholder = "VALUE", brief }) => [placeholder, brief]);
@@ -103,7 +103,7 @@ function commandRows(group: GroupHelp): readonly Row[] {
   return visibleCommands.map(({ name, target }) => [name["convert-camel-to-kebab"], target.brief]);
 }
 
-function flagRow(name: string, flag: Flag, aliases: Readonly<Record<string, string>>): Row {
+export function flagRow(name: string, flag: Flag, aliases: Readonly<Record<string, string>>): Row {
   const alias = Object.entries(aliases).find(([, aliasedFlag]) => aliasedFlag === name)?.[0];
   const notes = [
     ...("variadic" in flag && flag.variadic !== undefined && flag.variadic !== false ? ["can be repeated"] : []),

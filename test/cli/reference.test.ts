@@ -1,16 +1,18 @@
-// Generates docs/cli.md from the command definitions and checks that the file is current. After a change, run: npx bun
-// --bun run vitest run test/cli/reference -u
+// Generates the exit codes and the commands in docs/cli.md from their definitions, and checks that the file is current.
+// The text above the marker is written by hand. After a change, run: npx bun --bun run vitest run test/cli/reference -u
 
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Application } from "@stricli/core";
 import { expect, test } from "vitest";
-import { buildCli } from "../../src/cli/app.ts";
-import type { CliContext } from "../../src/cli/context.ts";
+import { wrapWords } from "../../scripts/wrap-words.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
-import { renderHelp } from "../../src/cli/help.ts";
+import { argumentRows, usageOf } from "../../src/cli/help.ts";
 import { UP_HELP } from "../../src/coordinator/options.ts";
+import { type CommandEntry, type FlagEntry, flagsOf, visibleCommands } from "./command-tree.ts";
 
-/** The meaning of each exit code, for docs/cli.md. */
+const PAGE = join(import.meta.dirname, "../../docs/cli.md");
+const MARKER = "<!-- generated from src/cli by test/cli/reference.test.ts -->";
+
 const EXIT_MEANINGS: readonly (readonly [code: number, meaning: string])[] = [
   [EXIT.ok, "done"],
   [EXIT.failed, "failed; the reason is on standard error"],
@@ -22,81 +24,108 @@ const EXIT_MEANINGS: readonly (readonly [code: number, meaning: string])[] = [
   [EXIT.detached, "stopped with Ctrl-C; the change continues in the background"],
 ];
 
-const REFERENCE = join(import.meta.dirname, "../../docs/cli.md");
+/** Commands whose job another command does too, with the name that the manual teaches. */
+const SYNONYMS: ReadonlyMap<string, string> = new Map([
+  ["stack ps", "ps"],
+  ["stack rm", "down"],
+  ["stack rollback", "rollback"],
+  ["service ps", "ps"],
+  ["service logs", "logs"],
+  ["service scale", "scale"],
+  ["service restart", "restart"],
+  ["service exec", "exec"],
+]);
+/** A flag is explained once if this many commands explain it with the same words. */
+const MIN_SHARING_COMMANDS = 3;
+/** Descriptions of arguments that add nothing to the placeholder and to the page's rule for names and IDs. */
+const OBVIOUS_ARGUMENT = /^(name, ID or start of the ID|names( or IDs)?|(the \w+'s name|names? of (the |a )?\w+))$/;
 
-const HEAD = `# The command line
-
-\`davit --help\`, \`davit node --help\` and \`davit node add --help\` print the same texts as this
-page, and the flags that all commands have: \`--host\`, \`--context\` and \`--help\`. \`davit completion bash\` (or \`zsh\`, \`fish\`) prints a completion script
-for your shell. \`davit help TOPIC\` shows a page of the manual; if a command has that name, its help comes first.
-
-## Which coordinator
-
-Set \`DAVIT_HOST\`, or \`--host ADDRESS\` anywhere in a command:
-
-| address | meaning |
-| --- | --- |
-| (none) | the cluster of \`davit init\`, or the socket of your own \`davit up\`, otherwise that of \`davit install\` |
-| \`/path/davit.sock\` | a Unix socket; needs no token |
-| \`ssh://[user@]host[:port]\` | over SSH, as root or with sudo, with the keys, jump hosts and known hosts in \`~/.ssh\`; the path of the socket may follow |
-| \`ssh+token://[user@]host[:port]\` | over SSH with a [restricted key](security.md); needs a token |
-| \`http://…\`, \`https://…\` | the HTTP API; needs a token in \`DAVIT_TOKEN\` (\`davit token create\`) |
-
-## Several clusters
-
-A context is a name for such an address. \`davit init\` saves one, and you can add others:
-
-    davit context add staging ssh://root@staging.example.com
-    davit context add production ssh://root@example.com
-    davit context use staging
-    davit --context production status
-
-The first of these chooses the cluster: \`--host\` or \`--context\`; \`DAVIT_HOST\` or \`DAVIT_CONTEXT\`; the Compose file; \`davit context use\`. Plans and questions
-name the cluster. If a context chose it, \`davit stack rm\` asks on a terminal.
-
-A Compose file can name its context. Commands that read the file, such as \`deploy\`, \`logs\` and \`down\`, then use that cluster, and refuse if a flag or
-variable chooses another:
-
-    x-davit:
-      context: staging
-
-Contexts are stored in \`~/.config/davit/contexts.json\`, which only you can read. A context's saved token is used instead of \`DAVIT_TOKEN\`.
-
-## Output
-
-Results go to standard output. Progress, warnings and errors go to standard error. In a terminal, progress is updated in place and states are
-coloured, unless you set \`NO_COLOR\`. Elsewhere each change is one line.
-
-\`--json\` prints the answer of the API, and errors as \`{"error": {code, message, hint, details}}\`. \`DAVIT_DEBUG=1\` adds a stack trace to errors.
-
-Commands that change services wait until all tasks are healthy and all connected nodes route to them. Ctrl-C stops the waiting, not the change. The
-monitor period (\`update_config.monitor\`) continues in the background, unless you use \`--wait-monitor\`.
-
-When a new task fails, the command prints its last output. After three equal failures in a row it exits with 6, and davit keeps restarting the task.
-Failures do not count while another service of the stack is starting. With \`--timeout\`, the command waits for that long instead.
-
-## Exit codes
-
-| code | meaning |
-| --- | --- |
-`;
+const commands = visibleCommands();
+const sharedFlags = findSharedFlags();
 
 test("docs/cli.md matches the current commands, flags and exit codes", async () => {
-  const codes = EXIT_MEANINGS.map(([code, meaning]) => `| ${code} | ${meaning} |`).join("\n");
-  const { root } = buildCli({ withStackTraces: false, asJson: false });
-  const sections = commandsBelow(root, ["davit"]).map(([words, help]) => `### ${words}\n\n\`\`\`\n${help}\n\`\`\`\n`);
-  const text = `${HEAD}${codes}\n\n\`exec\`, \`run\` and \`service exec\` end with the exit code of the command that they ran.\nEvery command ends at once with 1 if it cannot write to standard output, for example on a full disk. A pipe that the reader closes is no error.\n\n## Commands\n\n${sections.join("\n")}`;
-  await expect(text).toMatchFileSnapshot(REFERENCE);
+  const [handwritten = ""] = readFileSync(PAGE, "utf8").split(MARKER);
+  const described = commands.filter(({ name }) => !SYNONYMS.has(name));
+  const groups = Map.groupBy(described, ({ name }) => name.split(" ")[0]);
+  const parts = [
+    handwritten + MARKER,
+    "## Exit codes",
+    table(["code", "meaning"], EXIT_MEANINGS),
+    "`exec` and `run` end with the exit code of the command that they ran.",
+    "## Shared flags",
+    "Below, a command lists these flags by name only. Where it describes one itself, that description applies.",
+    codeBlock(columns(sharedFlags.map(({ usage, text }) => [usage, text]))),
+    "## Commands",
+    ...[...groups].flatMap(([group, entries]) => [`### davit ${group}`, codeBlock(entries.map(describe).join("\n\n"))]),
+    "## Synonyms",
+    table(["command", "does the job of", "its flags"], commands.flatMap(synonymRow)),
+  ];
+  await expect(`${parts.join("\n\n")}\n`).toMatchFileSnapshot(PAGE);
 });
 
-type Target = Application<CliContext>["root"];
+test("every synonym and the command that it stands for exist", () => {
+  expect(commands.map(({ name }) => name)).toEqual(expect.arrayContaining([...SYNONYMS].flat()));
+});
 
-/** Returns each command with its help text, without the global flags. `davit up` has a separate help text. */
-function commandsBelow(target: Target, words: readonly string[]): readonly (readonly [words: string, help: string])[] {
-  if ("getAllEntries" in target)
-    return target
-      .getAllEntries()
-      .flatMap(({ name, target: below }) => commandsBelow(below, [...words, name["convert-camel-to-kebab"]]));
-  const command = words.join(" ");
-  return [[command, command === "davit up" ? UP_HELP.trim() : renderHelp(words, target, [])]];
+function visibleFlags({ command }: CommandEntry): readonly FlagEntry[] {
+  return flagsOf(command).filter(({ isHidden }) => !isHidden);
+}
+
+/** Of the flags with one name, only those with the most common description count as shared. */
+function findSharedFlags(): readonly FlagEntry[] {
+  const byName = Map.groupBy(commands.flatMap(visibleFlags), ({ names }) => names.at(-1));
+  return [...byName.values()]
+    .map((flags) => [...Map.groupBy(flags, ({ usage, text }) => `${usage} ${text}`).values()])
+    .map((variants) => variants.toSorted((a, b) => b.length - a.length)[0] ?? [])
+    .flatMap((uses) => (uses.length < MIN_SHARING_COMMANDS ? [] : uses.slice(0, 1)))
+    .toSorted((a, b) => (a.usage < b.usage ? -1 : 1));
+}
+
+function isShared(flag: FlagEntry): boolean {
+  return sharedFlags.some(({ usage, text }) => usage === flag.usage && text === flag.text);
+}
+
+/** The flags stand before the arguments, because `exec` and `run` pass on whatever follows the service. */
+function synopsis({ name, command }: CommandEntry, flags: readonly string[] = []): string {
+  const words = usageOf(["davit", name], command).split(" ");
+  return wrapWords(
+    words.flatMap((word) => (word === "[FLAGS]" ? flags : word)),
+    "      ",
+  );
+}
+
+function describe(entry: CommandEntry): string {
+  const { name, command } = entry;
+  // The coordinator parses its options itself, so the command tree does not have them.
+  if (name === "up") return `davit up\n  ${command.brief}\n${UP_HELP.match(/^ {2}(--| +\S).*$/gm)?.join("\n")}`;
+  const flags = visibleFlags(entry);
+  const shared = flags.filter(isShared).map(({ names }) => `[${names.join("|")}]`);
+  const rows = [
+    ...argumentRows(command).filter(([, text]) => !OBVIOUS_ARGUMENT.test(text)),
+    ...flags
+      .filter((flag) => !isShared(flag))
+      .map(({ names, usage, text }) => [[...names.slice(0, -1), usage].join("|"), text] as const),
+  ];
+  const lines = [synopsis(entry, shared), `  ${command.brief}`, columns(rows, "  ")];
+  return lines.join("\n").trimEnd();
+}
+
+function synonymRow(entry: CommandEntry): readonly (readonly string[])[] {
+  const taught = SYNONYMS.get(entry.name);
+  if (taught === undefined) return [];
+  const flags = visibleFlags(entry).map(({ names }) => `\`${names.at(-1)}\``);
+  return [[`\`${synopsis(entry).replaceAll("|", "\\|")}\``, `\`davit ${taught}\``, flags.join(" ")]];
+}
+
+function columns(rows: readonly (readonly [name: string, text: string])[], indent = ""): string {
+  const width = Math.max(...rows.map(([name]) => name.length));
+  return rows.map(([name, text]) => `${indent}${name.padEnd(width)}  ${text}`).join("\n");
+}
+
+function codeBlock(text: string): string {
+  return `\`\`\`\n${text}\n\`\`\``;
+}
+
+function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
+  return [head, head.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
