@@ -49,7 +49,11 @@ export const DEPLOY_KEYS: KeyTable = {
     "capabilities count device_ids driver options",
   ),
   [`${DEPLOY}.restart_policy`]: handledByDavit,
-  ...rowsForChildKeys(`${DEPLOY}.restart_policy`, handledByDavit, "condition delay max_attempts window"),
+  ...rowsForChildKeys(`${DEPLOY}.restart_policy`, handledByDavit, "condition delay window"),
+  [`${DEPLOY}.restart_policy.max_attempts`]: keyRow(
+    "davit",
+    "then a new task starts, on another node if there is one; only jobs give up",
+  ),
   [`${DEPLOY}.rollback_config`]: handledByDavit,
   ...rowsForChildKeys(`${DEPLOY}.rollback_config`, handledByDavit, UPDATE_POLICY_KEYS),
   [`${DEPLOY}.update_config`]: handledByDavit,

@@ -32,7 +32,7 @@ export const FUNCTION_FILE_KEYS: KeyTable = {
   ),
   [`${KEY_PATH}.files`]: keyRow(
     "davit",
-    "true: `public/` and the files that the code names come along; a list adds paths",
+    "true (default): `public/` and the files that the code names come along; a list adds paths",
   ),
   [`${KEY_PATH}.assets`]: keyRow("davit", "a folder whose files are served before the function is called"),
   [`${KEY_PATH}.assets.folder`]: keyRow("davit"),

@@ -50,7 +50,11 @@ const EXTENSION_ROW = keyRow("davit");
 export const HEALTH_KEYS: KeyTable = {
   [HEALTH_KEY_PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, run by the node's agent"),
   ...rowsForChildKeys(HEALTH_KEY_PATTERN, EXTENSION_ROW, Object.keys(PROBE_READERS).join(" ")),
-  ...rowsForChildKeys(HEALTH_KEY_PATTERN, EXTENSION_ROW, "interval timeout retries start_period start_interval"),
+  [`${HEALTH_KEY_PATTERN}.interval`]: keyRow("davit", "time between two checks; default: 5s"),
+  [`${HEALTH_KEY_PATTERN}.timeout`]: keyRow("davit", "time for one check; default: 3s"),
+  [`${HEALTH_KEY_PATTERN}.retries`]: keyRow("davit", "failures in a row until a restart; default: 3"),
+  [`${HEALTH_KEY_PATTERN}.start_period`]: keyRow("davit", "time in which failures do not count; default: 10s"),
+  [`${HEALTH_KEY_PATTERN}.start_interval`]: keyRow("davit", "the interval while a task starts; default: 500ms"),
   ...Object.assign(
     {},
     ...Object.entries(PROBE_READERS).map(([kind, { keys }]) =>

@@ -42,12 +42,12 @@ export const INGRESS_KEYS: KeyTable = {
   ),
   [`${INGRESS_KEY_PATTERN}.protocol`]: keyRow(
     "davit",
-    "protocol of the containers: http (default); h2c, for gRPC; tcp, for containers that handle TLS themselves (routed by SNI)",
+    "http (default); h2c for gRPC; tcp for containers that handle TLS themselves",
   ),
   [`${INGRESS_KEY_PATTERN}.redirect_from`]: keyRow("davit", "other host names, such as www, that redirect to this one"),
-  [`${INGRESS_KEY_PATTERN}.compress`]: keyRow("davit", "compresses text with gzip"),
-  [`${INGRESS_KEY_PATTERN}.sticky`]: keyRow("davit", "a cookie keeps each client on the same task"),
-  [`${INGRESS_KEY_PATTERN}.strip_path`]: keyRow("davit", "removes the path from requests to the container"),
+  [`${INGRESS_KEY_PATTERN}.compress`]: keyRow("davit", "true: compresses text with gzip"),
+  [`${INGRESS_KEY_PATTERN}.sticky`]: keyRow("davit", "true: a cookie keeps each client on the same task"),
+  [`${INGRESS_KEY_PATTERN}.strip_path`]: keyRow("davit", "true: removes the path from requests to the container"),
   [`${INGRESS_KEY_PATTERN}.timeout`]: keyRow("davit", "how long a container may send nothing; default: 60s"),
   [`${INGRESS_KEY_PATTERN}.tunnel_timeout`]: keyRow("davit", "how long a WebSocket may be idle; default: 1h"),
   [`${INGRESS_KEY_PATTERN}.max_body`]: keyRow("davit", "larger request bodies are refused with status 413"),
@@ -59,10 +59,14 @@ export const INGRESS_KEYS: KeyTable = {
   ),
   [`${INGRESS_KEY_PATTERN}.rate_limit`]: keyRow(
     "davit",
-    "{requests: 100, per: 10s} for each client address; more requests are refused with status 429",
+    "requests for each client address, by default per 1s; more get status 429",
   ),
   ...rowsForChildKeys(`${INGRESS_KEY_PATTERN}.rate_limit`, keyRow("davit"), "requests per"),
-  ...rowsForChildKeys(INGRESS_KEY_PATTERN, keyRow("davit", "IPv4 or IPv6 addresses or networks"), "allow deny"),
+  ...rowsForChildKeys(
+    INGRESS_KEY_PATTERN,
+    keyRow("davit", "addresses or networks of clients, IPv4 or IPv6"),
+    "allow deny",
+  ),
   [`${INGRESS_KEY_PATTERN}.maintenance_page`]: keyRow(
     "davit",
     "HTML page that is shown after 'davit service maintenance on'",
@@ -70,7 +74,7 @@ export const INGRESS_KEYS: KeyTable = {
   [`${INGRESS_KEY_PATTERN}.error_pages`]: keyRow("davit", "HTML page for each status code"),
   [`${INGRESS_KEY_PATTERN}.error_pages.*`]: keyRow("davit"),
   ...rowsForChildKeys(INGRESS_KEY_PATTERN, keyRow("davit"), "request_headers.* response_headers.*"),
-  [`${INGRESS_KEY_PATTERN}.access_log`]: keyRow("davit", "writes a line for each request to the node's journal"),
+  [`${INGRESS_KEY_PATTERN}.access_log`]: keyRow("davit", "true: writes a line for each request to the node's journal"),
 };
 const PORT_RANGE = { min: 1, max: 65_535, integerOnly: true } as const;
 const REQUEST_COUNT_RANGE = { min: 1, max: 1_000_000, integerOnly: true } as const;

@@ -22,7 +22,7 @@ export const JOB_KEYS: KeyTable = {
   [`${X_DAVIT_PATH}.job`]: keyRow("davit", "options for the job's runs; makes the service a job"),
   [`${X_DAVIT_PATH}.job.completions`]: keyRow(
     "davit",
-    "how many tasks must succeed; deploy.replicas is how many run at once",
+    "how many tasks must succeed, deploy.replicas at a time; default: deploy.replicas",
   ),
   [`${X_DAVIT_PATH}.job.overlap`]: keyRow(
     "davit",

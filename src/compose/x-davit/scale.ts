@@ -4,7 +4,7 @@
 import { optionalField } from "../../core/model/optional-field.ts";
 import { clampToBounds, MIN_IDLE_MS } from "../../core/model/scale.ts";
 import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "../../core/model/service-spec.ts";
-import { type KeyTable, keyRow, rowsForChildKeys } from "../keys/row.ts";
+import { type KeyTable, keyRow } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
@@ -13,11 +13,9 @@ const DEFAULT_IDLE_MS = 300_000;
 const COUNT_RANGE = { min: 0, max: 10_000, integerOnly: true } as const;
 
 export const SCALE_KEYS: KeyTable = {
-  [SCALE_PATH]: keyRow(
-    "davit",
-    "{min: 0, idle: 5m}: after 5m without connections davit keeps only 'min' tasks; the next connection starts the others again",
-  ),
-  ...rowsForChildKeys(SCALE_PATH, keyRow("davit"), "min idle"),
+  [SCALE_PATH]: keyRow("davit", "an idle service keeps only 'min' tasks, until the next connection"),
+  [`${SCALE_PATH}.min`]: keyRow("davit", "default: 0; with max, but neither idle nor sleep: 1"),
+  [`${SCALE_PATH}.idle`]: keyRow("davit", "time without connections; default: 5m, minimum: 10s"),
   [`${SCALE_PATH}.sleep`]: keyRow(
     "davit",
     "deep (default): an idle service has no task; light: its last task is [frozen](network.md#light-sleep)",

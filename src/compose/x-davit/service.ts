@@ -38,7 +38,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   [`${X_DAVIT_PATH}.on_lease_lost`]: keyRow(
     "davit",
-    "keep, or stop for a task that must never run twice: [one-writer.md](one-writer.md)",
+    "keep (default), or stop for a task that must never run twice: [one-writer.md](one-writer.md)",
   ),
   [`${X_DAVIT_PATH}.affinity`]: keyRow(
     "davit",
@@ -55,10 +55,10 @@ export const X_DAVIT_KEYS: KeyTable = {
     "run each replica on the node of that service's replica with the same number",
   ),
   [`${X_DAVIT_PATH}.priority`]: keyRow("davit", "0–1000, default: 0; services with a higher priority are placed first"),
-  [`${X_DAVIT_PATH}.preempt`]: keyRow("davit", "waiting tasks may stop tasks with a lower priority"),
+  [`${X_DAVIT_PATH}.preempt`]: keyRow("davit", "true: waiting tasks may stop tasks with a lower priority"),
   [`${X_DAVIT_PATH}.rebalance`]: keyRow(
     "davit",
-    "true (default): if all tasks run on one node and other nodes have had room for 5m, some tasks are moved; false: running tasks stay on their node",
+    "true (default): spread tasks that all run on one node, when others have had room for 5m",
     { spec: ["rebalance", (reader, node, path) => (reader.bool(node, path) === false ? false : undefined)] },
   ),
   [`${X_DAVIT_PATH}.strategy`]: keyRow(
@@ -113,10 +113,7 @@ export const X_DAVIT_KEYS: KeyTable = {
     },
   ),
   ...SCALE_KEYS,
-  "x-davit.context": keyRow(
-    "davit",
-    "the only cluster to which this file may be deployed, as named in `davit context ls`; any other is refused, and the dashboard warns",
-  ),
+  "x-davit.context": keyRow("davit", "the only [cluster](cli.md#several-clusters) to which this file may be deployed"),
   "x-davit.ingress": keyRow("not yet", "routes belong to a service, so write them under its x-davit.ingress"),
 };
 

@@ -33,7 +33,7 @@ export const UPDATE_KEYS: KeyTable = {
   ),
   [`${X_DAVIT_PATH}.update.hold`]: keyRow(
     "davit",
-    "how long all new tasks must be healthy before the update continues, or 'until-promoted' to wait for a user; default: 'until-promoted' for canaries, 0s for blue-green",
+    "how long new tasks must be healthy first; default: until-promoted for canaries, 0s for blue-green",
   ),
   [`${X_DAVIT_PATH}.update.keep`]: keyRow(
     "davit",
