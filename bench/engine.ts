@@ -4,8 +4,10 @@
 import { waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
 
-/** Interval for polling the engines. The measurement error is half of it. */
-const POLL_INTERVAL_MS = 25;
+/** An engine can report an event before its list of containers shows the change, so the list is then read once more. */
+const RECHECK_MS = 25;
+/** Without events, a list is read this often. */
+const POLL_INTERVAL_MS = 500;
 /** Long enough for an engine to start on a busy machine. */
 const START_TIMEOUT_MS = 60_000;
 
@@ -51,6 +53,13 @@ export class DirectEngine {
     return list.map(({ Id }) => Id);
   }
 
+  /** Calls `onChange` whenever a container with the label starts or ends, until `signal` aborts. */
+  async watch(label: string, signal: AbortSignal, onChange: () => void): Promise<void> {
+    const filters = encodeURIComponent(JSON.stringify({ label: [label], event: ["start", "die", "stop"] }));
+    const { body } = await fetch(`http://engine/events?filters=${filters}`, { unix: this.#socket, signal });
+    for await (const _event of body ?? []) onChange();
+  }
+
   /** Creates and starts a container on a network, and returns its ID. */
   async run(name: string, image: string, network: string): Promise<string> {
     const created = await this.call("POST", `/containers/create?name=${name}`, {
@@ -75,7 +84,7 @@ export class DirectEngine {
 
 /**
  * Waits until exactly `count` containers with the label run and none of them is in `replaced`. Returns the elapsed
- * milliseconds.
+ * milliseconds. It follows the engines' events, because frequent polling would slow down the engines that it measures.
  */
 export async function untilRunning(
   engines: readonly DirectEngine[],
@@ -85,12 +94,27 @@ export async function untilRunning(
   replaced: ReadonlySet<string> = new Set(),
 ): Promise<number> {
   const started = performance.now();
-  for (;;) {
-    const ids = (await Promise.all(engines.map((engine) => engine.running(label)))).flat();
-    if (ids.length === count && !ids.some((id) => replaced.has(id))) return performance.now() - started;
-    if (performance.now() - started > timeoutMs) throw new Error(`${count} containers with ${label} do not run`);
-    await Bun.sleep(POLL_INTERVAL_MS);
-  }
+  const ended = new AbortController();
+  const lists = new Map<DirectEngine, readonly string[]>();
+  const follow = async (engine: DirectEngine): Promise<number> => {
+    let changed = Promise.withResolvers<boolean>();
+    // If the events fail, so does the next request for the list.
+    engine.watch(label, ended.signal, () => changed.resolve(true)).catch(() => undefined);
+    for (let hadEvent = true; !ended.signal.aborted;) {
+      changed = Promise.withResolvers();
+      lists.set(engine, await engine.running(label));
+      const ids = [...lists.values()].flat();
+      const tookMs = performance.now() - started;
+      if (lists.size === engines.length && ids.length === count && !ids.some((id) => replaced.has(id))) return tookMs;
+      if (tookMs > timeoutMs) break;
+      hadEvent = await Promise.race([
+        changed.promise,
+        Bun.sleep(hadEvent ? RECHECK_MS : POLL_INTERVAL_MS).then(() => false),
+      ]);
+    }
+    throw new Error(`${count} containers with ${label} do not run`);
+  };
+  return await Promise.race(engines.map(follow)).finally(() => ended.abort());
 }
 
 export type StartedContainers = {
