@@ -65,7 +65,7 @@ export async function measureApi(cluster: Cluster, runs: number): Promise<readon
       what: `API reads while deploying, ${PER_SECOND} a second, p99`,
       davit: `${median(ours).toFixed(2)} ms (× ${ratio.toFixed(2)})`,
       floor: `${median(theirs).toFixed(2)} ms by a bare Bun.serve`,
-      target: `≤ ${MAX_RATIO} × the bare one`,
+      target: `≤ ${MAX_RATIO} × Bun.serve`,
       holds: ratio <= MAX_RATIO,
     },
   ];

@@ -57,14 +57,14 @@ export async function measureNames(runs: number): Promise<readonly Row[]> {
 function rowsOf(davit: number, dnsmasq: number, p99Ms: number): readonly Row[] {
   return [
     {
-      what: `names, ${NAMES} services: questions a second`,
+      what: `DNS with ${NAMES} services: queries a second`,
       davit: `${davit.toFixed(0)}/s, ${(davit / dnsmasq).toFixed(2)} ×`,
       floor: `dnsmasq ${dnsmasq.toFixed(0)}/s`,
       target: `≥ ${MIN_RATIO} ×`,
       holds: davit >= MIN_RATIO * dnsmasq,
     },
     {
-      what: `names at ${RATE} questions a second: 99th percentile`,
+      what: `DNS at ${RATE} queries a second: 99th percentile`,
       davit: `${p99Ms.toFixed(2)} ms`,
       target: `≤ ${MAX_P99_MS} ms`,
       holds: p99Ms <= MAX_P99_MS,

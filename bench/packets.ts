@@ -118,8 +118,8 @@ async function measureRules(hosts: NetworkHosts, runs: number): Promise<readonly
     holds: median(times) <= within,
   });
   return [
-    row(`${SERVICES} services × 3 endpoints in force`, whole, MAX_APPLY_ALL_MS),
-    row("one endpoint of them leaves or comes", change, MAX_APPLY_ONE_MS),
+    row(`load the rules of ${SERVICES} services with three tasks each`, whole, MAX_APPLY_ALL_MS),
+    row("change them when one task comes or goes", change, MAX_APPLY_ONE_MS),
   ];
 }
 

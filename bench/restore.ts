@@ -39,7 +39,7 @@ export async function measureRestore(cluster: Cluster, runs: number): Promise<re
   }
   return [
     {
-      what: `restore of ${nodes.length} nodes → first assignment`,
+      what: `restore of ${nodes.length} nodes, until a new task has a node`,
       davit: `${seconds(median(times))}, ${restarted} containers restarted`,
       target: `≤ ${seconds(MAX_MS)}, none`,
       holds: median(times) <= MAX_MS && restarted === 0,

@@ -41,7 +41,7 @@ export async function measureRoutes(cluster: Cluster, runs: number): Promise<rea
   const worst = percentile(slowest, 95);
   return [
     {
-      what: `a new task led to by all ${nodes.length} nodes, after its readiness`,
+      what: `all ${nodes.length} nodes use a task that became ready`,
       davit: `${median(slowest).toFixed(0)} ms, p95 ${worst.toFixed(0)} ms of ${slowest.length}`,
       target: `p95 ≤ ${MAX_P95_MS} ms`,
       holds: worst <= MAX_P95_MS,

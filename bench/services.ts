@@ -81,8 +81,8 @@ export async function measureReplicas(cluster: Cluster, runs: number): Promise<r
     {
       what: `${REPLICAS} replicas on ${engines.length} nodes, all running`,
       davit: `${seconds(medianMs(ours))} (× ${ratio.toFixed(2)})`,
-      floor: `${seconds(floorMs)} with ${best?.parallel} at once`,
-      target: `≤ ${MAX_RATIO} × the engines' floor`,
+      floor: `engines alone ${seconds(floorMs)}, with ${best?.parallel} at once`,
+      target: `≤ ${MAX_RATIO} × the engines alone`,
       holds: ratio <= MAX_RATIO,
     },
     ...processorRows(ours, best?.times ?? []),
@@ -98,8 +98,8 @@ type HostFailure = {
 
 /** Uses two different nodes, because a node that is lost twice in ten minutes gets no new tasks for a while. */
 const HOST_FAILURES: readonly HostFailure[] = [
-  { what: "a host killed", victim: "n3", inject: (lab) => lab.crash("n3"), recover: (lab) => lab.start("n3") },
-  { what: "a host cut off", victim: "n2", inject: (lab) => lab.cut("n2", "all"), recover: (lab) => lab.heal() },
+  { what: "a host loses power", victim: "n3", inject: (lab) => lab.crash("n3"), recover: (lab) => lab.start("n3") },
+  { what: "a host is cut off", victim: "n2", inject: (lab) => lab.cut("n2", "all"), recover: (lab) => lab.heal() },
 ];
 
 /**
@@ -124,7 +124,7 @@ export async function measureHealing(lab: Lab, runs: number): Promise<readonly R
     }
   }
   return [...times].map(([{ what }, list]) => ({
-    what: `${what} → its tasks running elsewhere`,
+    what: `${what}, until its tasks run elsewhere`,
     davit: `${seconds(median(list))}, at most ${seconds(Math.max(...list))}; ${touched} healthy ones touched`,
     target: `≤ ${HEALED_WITHIN_MS / 1000} s, none touched`,
     holds: Math.max(...list) <= HEALED_WITHIN_MS && touched === 0,

@@ -39,7 +39,7 @@ export async function measureStandby(lab: Lab, runs: number): Promise<readonly R
       what,
       davit: `${median(paired[key]).toFixed(1)} ms (× ${ratio.toFixed(2)})`,
       floor: `${median(alone[key]).toFixed(1)} ms without a standby`,
-      target: maxRatio === undefined ? "none" : `≤ ${maxRatio} × without`,
+      target: maxRatio === undefined ? "" : `≤ ${maxRatio} × without`,
       holds: maxRatio === undefined || ratio <= maxRatio,
     };
   };

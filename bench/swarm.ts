@@ -50,8 +50,8 @@ export async function measureAgainstSwarm(cluster: Cluster, runs: number): Promi
   const measurements = [
     creation(6, 0.5, image("v1")),
     creation(30, 0.8, image("v1")),
-    update("stop-first", 0.3, image),
-    update("start-first", 0.8, image),
+    update("stop-first", 0.25, image),
+    update("start-first", 0.6, image),
     hostLoss(cluster),
   ];
   const times = new Map(measurements.map((each) => [each, emptyTimes()]));
@@ -161,8 +161,8 @@ function hostLoss({ lab, coordinator, nodes }: Cluster): Measurement {
   const victims = nodes.slice(1);
   const seen = new Map<Orchestrator, number>();
   return {
-    what: "a host killed → its tasks run elsewhere",
-    maxRatio: 0.36,
+    what: "replace the tasks of a lost host",
+    maxRatio: 0.3,
     async run(contender, engines) {
       const turn = seen.get(contender) ?? 0;
       seen.set(contender, turn + 1);
@@ -218,6 +218,7 @@ function swarmOn({ lab, nodes }: Cluster, image: (tag: Tag) => string): Orchestr
   return {
     label: "com.docker.swarm.service.name=race",
     async setUp() {
+      await Promise.all(nodes.map((node) => turnOffLiveRestore(lab, node)));
       await onManager(`swarm init --advertise-addr ${lab.ip(manager)}`);
       const token = await onManager("swarm join-token -q worker");
       await joinAll(lab, workers, token, lab.ip(manager));
@@ -233,6 +234,15 @@ function swarmOn({ lab, nodes }: Cluster, image: (tag: Tag) => string): Orchestr
       await Promise.all(nodes.map((node) => lab.shell(node, "docker swarm leave --force")));
     },
   };
+}
+
+/** davit's join has turned it on, and Docker refuses to be in a swarm with it. */
+async function turnOffLiveRestore(lab: Lab, node: string): Promise<void> {
+  await lab.on(node, `sed -i 's/"live-restore": true/"live-restore": false/' /etc/docker/daemon.json`);
+  await lab.on(node, "systemctl reload docker");
+  await waitUntil(`live-restore is off on ${node}`, WAIT_TIMEOUT_MS, async () => {
+    return (await lab.on(node, "docker info --format '{{.LiveRestoreEnabled}}'")) === "false";
+  });
 }
 
 async function joinAll(lab: Lab, workers: readonly string[], token: string, manager: string): Promise<void> {

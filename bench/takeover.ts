@@ -38,7 +38,7 @@ export async function measureTakeover(lab: Lab, runs: number): Promise<readonly 
   const row = (what: string, key: keyof Times, limitMs: number): Row => {
     const [ours, theirs] = [davit.map((times) => times[key]), swarm.map((times) => times[key])];
     return {
-      what: `the leader's host killed → ${what}`,
+      what: `power cut of the leader's host, until ${what}`,
       davit: `${formatWithRange(ours)} (× ${(median(ours) / median(theirs)).toFixed(2)})`,
       floor: `Swarm with three managers ${formatWithRange(theirs)}`,
       target: `≤ ${limitMs / 1_000} s`,
