@@ -42,7 +42,7 @@ describe("connection draining at task shutdown", () => {
   test("a draining task without connections stops after the agent has waited briefly for packets in flight and checked for connections once", async () => {
     const { world, connections, shutDown } = await running();
     await shutDown();
-    await world.clock.advance(240);
+    await world.clock.advance(90);
     expect(world.engine.running).toHaveLength(1);
     await world.clock.advance(30);
     expect(world.engine.running).toEqual([]);

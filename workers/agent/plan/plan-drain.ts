@@ -7,10 +7,11 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
- * The delay before connections are first counted. Connections that were in flight when the last node removed the task
- * arrive within this time, even on a slow link or a busy host.
+ * The delay before connections are first counted. It is for a client that has just looked up the task's own address.
+ * Other clients do not depend on it: a node waits for its unanswered attempts before it reports that it has removed
+ * the task, and the ingress repeats a refused connection at another task.
  */
-const IN_FLIGHT_MS = 250;
+const IN_FLIGHT_MS = 100;
 /** The maximum interval between counts. If a connection outlives the first counts, it is probably long-lived. */
 const MAX_POLL_INTERVAL_MS = 1_000;
 
