@@ -91,7 +91,7 @@ function deployHandler(
       encryptSecrets(backend, `deploy ${name}`, secrets),
     );
     const existingData = await findExistingData(deps, actor, spec.volumes);
-    if (query.dryRun !== true) await checkNotInUse(deps, existingData);
+    if (query.dryRun !== true) await checkNotInUse(deps, actor, existingData);
     const incompleteImages = new Set(spec.services.some(hasAssets) ? await findIncompleteImages(deps, name) : []);
     const guardedDeploy = ifStackUnchanged(
       name,

@@ -16,6 +16,7 @@ import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { confinedTo } from "../api/confined/set-up.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { tarOf } from "../tar-archive.ts";
 import { Harness } from "./harness.ts";
@@ -637,6 +638,49 @@ test("a deployment is refused while a container uses the Docker volume that it w
   const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
   await client("PUT /v1/stacks/{name}", { name: "shop", body, dryRun: true });
   await expect(deploy(client, body)).rejects.toThrow("cannot deploy: container old uses");
+  expect(backend.model.state.volume.size).toBe(0);
+});
+
+test("a deployment gets a Docker volume on a node whose agent is too old to check it", async () => {
+  const { backend, client } = await serve();
+  join(backend, "n1");
+  backend.foreignVolumes.set("n1", ["shop_data"]);
+  backend.refuseMove = () => Promise.reject(new DavitError("not_supported", "the agent of n1 is too old"));
+  const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  expect(JSON.stringify(await deploy(client, body))).toContain("The service gets that data");
+});
+
+test("a confined token does not learn which container uses a Docker volume", async () => {
+  const serving = await serve();
+  join(serving.backend, "n1");
+  serving.backend.foreignVolumes.set("n1", ["shop_data"]);
+  serving.backend.refuseMove = () => {
+    throw new DavitError("conflict", "container old uses volume shop_data");
+  };
+  const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  await expect(deploy((await confinedTo(serving, "shop")).ci, body)).rejects.toThrow(
+    /^cannot deploy: the Docker volume shop_data on n1 cannot be used$/,
+  );
+});
+
+test.each([
+  ["fails", "Docker is down", () => Promise.reject(new DavitError("unavailable", "Docker is down"))],
+  ["does not answer", "it did not answer within 20 s", () => new Promise<void>(() => undefined)],
+])("a deployment does not get a Docker volume if the check of its node %s", async (_, reason, answer) => {
+  const clock = new FakeClock();
+  const { backend, client } = await serve({ clock });
+  join(backend, "n1");
+  backend.foreignVolumes.set("n1", ["shop_data"]);
+  const asked = Promise.withResolvers<void>();
+  backend.refuseMove = () => {
+    setImmediate(asked.resolve);
+    return answer();
+  };
+  const body = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  const refusal = deploy(client, body).catch(String);
+  await asked.promise;
+  await clock.advance(20_000);
+  expect(await refusal).toContain(`cannot check whether a container on n1 uses the Docker volume shop_data: ${reason}`);
   expect(backend.model.state.volume.size).toBe(0);
 });
 

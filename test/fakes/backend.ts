@@ -107,7 +107,7 @@ class FakeCluster {
   /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
-  refuseMove: (targetNode: string) => void = () => undefined;
+  refuseMove: (targetNode: string) => void | Promise<void> = () => undefined;
   /** The backups of a volume. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number; readonly bytes?: number }[] =
     () => [];

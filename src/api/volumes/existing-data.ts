@@ -1,6 +1,7 @@
 // Finds the new volumes of a deployment whose name a Docker volume with files already has on a node, such as one from
 // Docker Compose. Their services get that data, instead of starting empty on another node.
 
+import { confinementOfScopes } from "../../auth/roles.ts";
 import type { Command } from "../../core/commands/command.ts";
 import { keptDataWarning } from "../../core/commands/volumes/kept-volumes.ts";
 import { volumeExists } from "../../core/facts/removed-volumes.ts";
@@ -9,7 +10,7 @@ import type { Node } from "../../core/model/records.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import type { Actor } from "../context.ts";
 import { answerWithin } from "../answer-within.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { observe } from "../../core/volumes/observe.ts";
 import { pinOf } from "../../core/facts/copies.ts";
@@ -17,6 +18,8 @@ import { putPin } from "../../core/volumes/copy-list.ts";
 
 /** A node whose Docker hangs must not hold up a deployment for long. */
 const ANSWER_TIMEOUT_MS = 3_000;
+/** The check writes to the disk, and a deployment fails without its answer. */
+const CHECK_TIMEOUT_MS = 20_000;
 
 /** `volume` is the declared name. `dockerVolume` differs from it if each replica has its own volume. */
 export type ExistingData = {
@@ -49,18 +52,44 @@ export async function findExistingData(
   });
 }
 
-/** Rejects with `conflict` if a container still writes to the data. A node that cannot check does not stop the deployment. */
+/** Rejects unless each node confirms that no container still writes to its data. */
 export async function checkNotInUse(
-  { backend, options }: ApiDependencies,
+  deps: ApiDependencies,
+  actor: Actor,
   existing: readonly ExistingData[],
 ): Promise<void> {
-  const check = (node: Node, name: string): Promise<void> =>
-    backend.checkOldData(node.id, name).catch((error: unknown) => {
-      if (error instanceof DavitError && error.code === "conflict")
-        throw new DavitError("conflict", `cannot deploy: ${error.message}`, { hint: error.hint });
+  await Promise.all(
+    existing.flatMap(({ dockerVolume, nodes }) => nodes.map((node) => checkOnNode(deps, actor, node, dockerVolume))),
+  );
+}
+
+async function checkOnNode(
+  { backend, options, nodeStreamLimits }: ApiDependencies,
+  actor: Actor,
+  node: Node,
+  name: string,
+): Promise<void> {
+  const check = nodeStreamLimits.during(actor, node, () => backend.checkOldData(node.id, name));
+  const timeout = new Error(`it did not answer within ${CHECK_TIMEOUT_MS / 1_000} s`);
+  const failure = check.catch((error: unknown) => error);
+  const error = await answerWithin(options.clock, CHECK_TIMEOUT_MS, failure, timeout);
+  const refusal = error instanceof DavitError ? error : undefined;
+  // Agents of earlier releases may lack the check, and such deployments worked with them.
+  if (error === undefined || refusal?.code === "not_supported") return;
+  if (refusal?.code !== "conflict")
+    throw new DavitError(
+      "unavailable",
+      `cannot deploy: cannot check whether a container on ${node.name} uses the Docker volume ${name}: ${reasonOf(error)}`,
+      {
+        hint: "run the command again. If it fails again, davit status shows what is wrong with the node",
+      },
+    );
+  // The node's reason can name a container of somebody else.
+  if (confinementOfScopes(actor.scopes) !== undefined)
+    throw new DavitError("conflict", `cannot deploy: the Docker volume ${name} on ${node.name} cannot be used`, {
+      hint: "give the volume another name, or ask an administrator to deploy the stack once",
     });
-  const checks = existing.flatMap(({ dockerVolume, nodes }) => nodes.map((node) => check(node, dockerVolume)));
-  await answerWithin(options.clock, ANSWER_TIMEOUT_MS, Promise.all(checks), []);
+  throw new DavitError("conflict", `cannot deploy: ${refusal.message}`, { hint: refusal.hint });
 }
 
 /** Lists the data as foreign copies of the volumes that the command creates. */
@@ -95,11 +124,11 @@ function volumesOn(
   node: Node,
   names: readonly string[],
 ): Promise<readonly string[]> {
-  const { promise, resolve } = Promise.withResolvers<readonly string[]>();
-  const timer = options.clock.after(ANSWER_TIMEOUT_MS, () => resolve([]));
-  void nodeStreamLimits
+  const found = nodeStreamLimits
     .during(actor, node, () => backend.missingVolumes(node.id, names, "or empty"))
-    .catch(() => names)
-    .then((missing) => resolve(names.filter((name) => !missing.includes(name))));
-  return promise.finally(() => timer.cancel());
+    .then(
+      (missing) => names.filter((name) => !missing.includes(name)),
+      () => [],
+    );
+  return answerWithin(options.clock, ANSWER_TIMEOUT_MS, found, []);
 }
