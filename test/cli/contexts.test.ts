@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { isNamedOrRemote } from "../../src/cli/clusters/choose-cluster.ts";
 import { serve } from "../api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
@@ -57,6 +58,15 @@ test.each([
     expect(cli.cluster).toBeUndefined();
   },
 );
+
+test.each([
+  ["ssh://a", true],
+  ["ssh+token://ci@a", true],
+  ["https://a", true],
+  ["unix:///run/davit.sock", false],
+])("plans and questions name the cluster at %s: %s", (host, isNamed) => {
+  expect(isNamedOrRemote({ host })).toBe(isNamed);
+});
 
 test("the context named in a Compose file overrides the CLI's current context, and the deploy plan shows the file's context", async () => {
   const cli = (await twoClusters(`x-davit: {context: staging}\n${WEB}`)).cli();

@@ -106,5 +106,5 @@ export function describeCluster({ name, host = "the coordinator on this machine"
  * should name the cluster.
  */
 export function isNamedOrRemote({ name, host = "" }: Cluster): boolean {
-  return name !== undefined || /^(?:ssh|https?):\/\//.test(host);
+  return name !== undefined || /^(?:ssh|ssh\+token|https?):\/\//.test(host);
 }
