@@ -244,9 +244,9 @@ test("the CI recipes in the manual deploy a commit, create a preview and remove 
     expect(await versions()).toEqual([`ci${index}`]);
     expect(await davit(["rollout", "history", "web"])).toContain(`${(await git("rev-parse HEAD")).slice(0, 7)} Ann`);
     await run(recipe.preview);
-    expect(await davit(["stack", "ls"])).toMatch(/shop-pr7 +1 +1\/1 +healthy +20\d\d-/);
+    expect(await davit(["stack", "ls"])).toMatch(/shop-pr-7 +1 +1\/1 +healthy +20\d\d-/);
     await run(recipe.remove);
-    expect(await davit(["stack", "ls"])).not.toContain("shop-pr7");
+    expect(await davit(["stack", "ls"])).not.toContain("shop-pr-7");
     await run(recipe.remove);
   }
 });
