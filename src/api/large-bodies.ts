@@ -3,6 +3,7 @@
 
 import { confinementOfScopes } from "../auth/roles.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { QueuesByKey } from "../core/model/queues-by-key.ts";
 import { SerialQueue } from "../core/model/serial-queue.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Actor } from "./context.ts";
@@ -20,7 +21,7 @@ const [QUOTE, BACKSLASH, COMMA, OPENING_BRACKET, OPENING_BRACE] = [0x22, 0x5c, 0
 export class LargeBodies {
   readonly #clock: Pick<Clock, "after">;
   readonly #nowMs: () => number;
-  readonly #queues = new Map<string, SerialQueue>();
+  readonly #queues = new QueuesByKey(() => new SerialQueue());
 
   constructor(clock: Pick<Clock, "after">, nowMs: () => number) {
     this.#clock = clock;
@@ -34,15 +35,13 @@ export class LargeBodies {
   handle<Result>(actor: Actor, body: Uint8Array, run: () => Promise<Result>): Promise<Result> {
     if (body.length < LARGE_BODY_BYTES || confinementOfScopes(actor.scopes) === undefined) return run();
     const { id } = callerOf(actor);
-    const queue = this.#queues.get(id) ?? new SerialQueue();
-    this.#queues.set(id, queue);
     let startedAtMs = 0;
-    const result = queue.run(() => {
+    const result = this.#queues.run(id, () => {
       startedAtMs = this.#nowMs();
       checkValueCount(body);
       return run();
     });
-    void queue.run(() => this.#pause(Math.min(this.#nowMs() - startedAtMs, MAX_PAUSE_MS)));
+    void this.#queues.run(id, () => this.#pause(Math.min(this.#nowMs() - startedAtMs, MAX_PAUSE_MS)));
     return result;
   }
 

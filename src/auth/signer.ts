@@ -14,19 +14,16 @@ export type SigningKey = {
 
 /** Creates a signer that uses the newest of `keys()`. Signing rejects with `unavailable` if there is no key. */
 export function createSigner(keys: () => readonly SigningKey[]): Signer {
-  const keyCache = new Map<string, ReturnType<typeof importJWK>>();
+  let imported: { readonly kid: string; readonly key: ReturnType<typeof importJWK> } | undefined;
   return {
     async sign(claims: Claims) {
       const newest = keys().toSorted((a, b) => b.createdAtMs - a.createdAtMs)[0];
       if (newest === undefined) throw new DavitError("unavailable", "cannot sign token: there is no signing key");
-      let key = keyCache.get(newest.kid);
-      if (key === undefined) {
-        key = importJWK(JSON.parse(newest.privateJwk) as JWK, ALGORITHM);
-        keyCache.set(newest.kid, key);
-      }
+      if (imported?.kid !== newest.kid)
+        imported = { kid: newest.kid, key: importJWK(JSON.parse(newest.privateJwk) as JWK, ALGORITHM) };
       return await new SignJWT({ ...claims })
         .setProtectedHeader({ alg: ALGORITHM, typ: "JWT", kid: newest.kid })
-        .sign(await key);
+        .sign(await imported.key);
     },
   };
 }

@@ -24,7 +24,6 @@ import { startLineMatcher } from "./logs/line-matcher.ts";
 /** Creates the backend of the API for the real coordinator. */
 export function createBackend(input: BackendInput): Backend {
   const { queue, store, coordinator, clock } = input;
-  const tokenLastUsedMs = new Map<TokenId, number>();
   const baseContext = commandContextFactory(input);
   const context = (): CommandContext => ({ ...baseContext(), hasStandby: input.standby.exists() });
   return {
@@ -72,8 +71,19 @@ export function createBackend(input: BackendInput): Backend {
     encryptSecret: input.encryptSecret,
     encryptCertificate: (...args) => encryptCertificate(input, ...args),
     renewalJitterOf: input.jitterOf,
-    recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
-    tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
+    ...tokenUseCalls(input),
+  };
+}
+
+function tokenUseCalls({ queue, clock }: BackendInput): Pick<Backend, "recordTokenUse" | "tokenLastUsedMs"> {
+  const lastUsedMs = new Map<TokenId, number>();
+  return {
+    recordTokenUse: (id) => {
+      if (!lastUsedMs.has(id))
+        for (const other of lastUsedMs.keys()) if (!queue.state.userToken.has(other)) lastUsedMs.delete(other);
+      lastUsedMs.set(id, clock.nowMs());
+    },
+    tokenLastUsedMs: (id) => lastUsedMs.get(id),
   };
 }
 

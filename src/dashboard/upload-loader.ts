@@ -3,6 +3,7 @@
 
 import type { LoadResult } from "../compose/load.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { QueuesByKey } from "../core/model/queues-by-key.ts";
 import { SerialQueue } from "../core/model/serial-queue.ts";
 import type { ComposeUpload } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";
@@ -14,12 +15,8 @@ export type LoadReply =
 /** Loads one file at a time, which bounds the memory. Callers take turns, so that one cannot keep the others waiting. */
 export function createUploadLoader(): Upstream["loadUpload"] {
   const all = new SerialQueue();
-  const byCaller = new Map<string, SerialQueue>();
-  return (upload, caller) => {
-    const own = byCaller.get(caller) ?? new SerialQueue();
-    byCaller.set(caller, own);
-    return own.run(() => all.run(() => loadInWorker(upload)));
-  };
+  const byCaller = new QueuesByKey(() => new SerialQueue());
+  return (upload, caller) => byCaller.run(caller, () => all.run(() => loadInWorker(upload)));
 }
 
 async function loadInWorker(upload: ComposeUpload): Promise<LoadResult> {

@@ -26,6 +26,7 @@ import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { TaskId } from "../../core/model/ids.ts";
 import { LimitedQueue } from "../../core/model/limited-queue.ts";
+import { QueuesByKey } from "../../core/model/queues-by-key.ts";
 import type { Cluster, DavitEvent, Volume } from "../../core/model/records.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import type { State } from "../../core/model/world.ts";
@@ -39,15 +40,17 @@ const EVENT_PAGE_SIZE = 500;
 /** A node runs eight searches of past logs at once. A stack's further searches wait on the coordinator. */
 export const MAX_SEARCHES_PER_NODE = 3;
 
-/** The searches of past logs, by node and pattern. All tokens of a pattern share a queue. */
-export type SearchQueues = Map<string, LimitedQueue>;
+/** Creates the queues for searches of past logs, by node and pattern. All tokens of a pattern share a queue. */
+export function createSearchQueues(): QueuesByKey {
+  return new QueuesByKey(() => new LimitedQueue(MAX_SEARCHES_PER_NODE));
+}
 
 /** `changeCount` returns a number that grows with each change of the state. */
 export function confinedBackend(
   backend: Backend,
   confinement: Confinement,
   changeCount: () => number,
-  searches: SearchQueues,
+  searches: QueuesByKey,
 ): Backend {
   const { pattern } = confinement;
   let cache: { readonly count: number; readonly state: State } | undefined;
@@ -96,15 +99,11 @@ export function confinedBackend(
 }
 
 /** A search lasts until its reader has read everything, so a slow reader could block the logs of all other stacks. */
-function limitedSearches(backend: Backend, pattern: string, queues: SearchQueues): Backend["readLogs"] {
-  return (id, request, onMessage, signal) => {
-    const key = `${id} ${pattern}`;
-    const queue = queues.get(key) ?? new LimitedQueue(MAX_SEARCHES_PER_NODE);
-    queues.set(key, queue);
-    return queue.run(async () => {
+function limitedSearches(backend: Backend, pattern: string, queues: QueuesByKey): Backend["readLogs"] {
+  return (id, request, onMessage, signal) =>
+    queues.run(`${id} ${pattern}`, async () => {
       if (!signal.aborted) await backend.readLogs(id, request, onMessage, signal);
     });
-  };
 }
 
 /** Returns the methods that change something, or reach into a container or a volume. */

@@ -12,7 +12,7 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { explainView } from "../explain.ts";
 import { grantViews } from "../grants.ts";
 import { imageHandlers } from "../images.ts";
-import { confinedBackend, type SearchQueues } from "./backend.ts";
+import { confinedBackend, createSearchQueues } from "./backend.ts";
 
 type AllHandlers = Handlers<Contract>;
 
@@ -23,7 +23,7 @@ export function handlersByCaller(
 ): (actor: Actor) => AllHandlers {
   const unconfined = createHandlers(deps);
   const byToken = new Map<string, { readonly actor: Actor; readonly handlers: AllHandlers }>();
-  const searches: SearchQueues = new Map();
+  const searches = createSearchQueues();
   let notifications = 0;
   deps.backend.onChange(() => void (notifications += 1));
   // After a commit, other listeners may run before the listener above. The count includes the revision, so that they

@@ -17,7 +17,7 @@ const MAX_PAUSE_MS = 10_000;
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
   const { operations, supportsVolumeOperations } = input;
   const legacy = createLegacyReplicaClient(input, MAX_PAUSE_MS);
-  /** The digest of each volume after its last sync. `verify` compares the copy with it. */
+  /** The digest of each volume after its last sync, until its copy ends. `verify` compares the copy with it. */
   const digests = new Map<VolumeId, string>();
   /**
    * The current pause of each source node. One per node is enough, because a node is the source of only one sync at a
@@ -50,6 +50,7 @@ export function createVolumeReplicaClient(input: VolumeClientInput): VolumeRepli
         : legacy.verify(from, to, volume),
     activate: legacy.activate,
     discard: async (to, id) => {
+      digests.delete(id);
       if (!supportsVolumeOperations(to)) return await legacy.discard(to, id);
       await operations.call(to, "discardStaging", { staging: stagingName("copying", id) }).catch(() => undefined);
     },

@@ -1,7 +1,7 @@
 // Tests what a confined token can do to another stack through a volume, a network or a service that both use.
 
 import { describe, expect, test } from "vitest";
-import { confinedBackend, MAX_SEARCHES_PER_NODE, type SearchQueues } from "../../../src/api/confined/backend.ts";
+import { confinedBackend, createSearchQueues, MAX_SEARCHES_PER_NODE } from "../../../src/api/confined/backend.ts";
 import { checkKeysAreNotEmpty } from "../../../src/core/commands/volumes/backup-secrets.ts";
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
 import { visibleState } from "../../../src/core/confinement/visible-state.ts";
@@ -144,7 +144,7 @@ test("a confined stack's slow reads of logs leave a node's other searches free, 
   const running: PromiseWithResolvers<void>[] = [];
   const readLogs = (): Promise<void> =>
     running[running.push(Promise.withResolvers<void>()) - 1]?.promise ?? expect.fail();
-  const searches: SearchQueues = new Map();
+  const searches = createSearchQueues();
   const ofAnotherToken = () =>
     confinedBackend(Object.assign(backend, { readLogs }), { token: "ci", pattern: "ci" }, () => 0, searches);
   const read = (node: string, { signal } = new AbortController()) =>

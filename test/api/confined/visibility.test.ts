@@ -1,7 +1,7 @@
 // Tests through the API what a confined token sees of the cluster.
 
 import { describe, expect, test } from "vitest";
-import { confinedBackend } from "../../../src/api/confined/backend.ts";
+import { confinedBackend, createSearchQueues } from "../../../src/api/confined/backend.ts";
 import { confinedRefusalOf } from "../../../src/api/confined/endpoints.ts";
 import { ENDPOINTS } from "../../../src/contract/api.ts";
 import { NodeLogs } from "../../fakes/node-logs.ts";
@@ -74,7 +74,7 @@ describe("what a confined token sees", () => {
   test("a confined token's handlers cannot call a method of the backend that is refused or has no verdict", async () => {
     const { backend } = await serve();
     const extended = Object.assign(backend, { newMethod: () => "open" });
-    const confined = confinedBackend(extended, { token: "ci", pattern: "ci" }, () => 0, new Map());
+    const confined = confinedBackend(extended, { token: "ci", pattern: "ci" }, () => 0, createSearchQueues());
     expect(confined).not.toHaveProperty("newMethod");
     for (const act of [
       () => confined.recoveryInfo(),

@@ -2,6 +2,10 @@
 // results of operations and Docker's events update the cache. Events can be lost, so all containers are also listed
 // each time the agent connects to Docker, and at regular intervals.
 
+import { usedConfigIds } from "../../../src/core/facts/used-configs.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { secretValueIdsOf } from "../../../src/core/model/secret.ts";
+import { storedFoldersOf } from "../../../src/core/model/stored-folder.ts";
 import type { ContainerEngine, EngineContainer, EngineEvent } from "../../../src/ports/container-engine.ts";
 import type {
   BridgeInspection,
@@ -63,6 +67,18 @@ export class EngineView {
     this.images.clear();
     this.volumes.clear();
     this.bridge = undefined;
+  }
+
+  /** Forgets the volumes and failed configs that none of these tasks uses. The image pruner forgets the images. */
+  forgetUnused(tasks: readonly TaskAssignment[]): void {
+    const volumes = tasks.flatMap((task) => task.volumes);
+    const volumeNames = new Set(volumes.map(({ name }) => name));
+    for (const name of this.volumes.keys()) if (!volumeNames.has(name)) this.volumes.delete(name);
+    if (this.failedConfigs.size === 0) return;
+    const containers = tasks.map(({ container }) => container);
+    const folders = [...containers.flatMap(storedFoldersOf), ...volumes.flatMap(({ image = [] }) => image)];
+    const ids = new Set([...usedConfigIds(tasks), ...secretValueIdsOf(containers), ...folders]);
+    for (const id of this.failedConfigs.keys()) if (!ids.has(id)) this.failedConfigs.delete(id);
   }
 
   /**

@@ -204,6 +204,8 @@ export class ImagePruner {
         log.info("cannot remove an unused image", { image: reference, reason: reasonOf(error) });
       }
     }
+    for (const reference of this.#recordedPulls.keys())
+      if (!core.engineView.images.has(reference)) this.#recordedPulls.delete(reference);
     await disk.write(IMAGE_USAGE_FILE, JSON.stringify(lastUsed));
     await disk.write(FETCHED_IMAGES_FILE, JSON.stringify([...fetchedIds].filter((id) => id in lastUsed)));
   }

@@ -138,6 +138,7 @@ export class Reconciler {
     this.#logSaver?.update(input.node, (id) => view.container(id) !== undefined);
     const plan = planAgent(input);
     this.#record(plan.runs, plan.removedTaskIds);
+    if (plan.removedTaskIds.length > 0) view.forgetUnused([...input.tasks.values()]);
     prober.sync(plan.probes);
     portWatcher.sync(plan.portTargets);
     const deferredOperations = this.#startWithinLimits(plan.operations);

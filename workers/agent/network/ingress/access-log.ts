@@ -2,6 +2,7 @@
 // ones. The journal's own retention limits apply. Lines of other services are never returned.
 
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { INGRESS_UNIT } from "./proxy-unit.ts";
 
@@ -101,15 +102,11 @@ async function* readJournal(argv: readonly string[], signal: AbortSignal): Async
   });
   const kill = (): void => void child.kill();
   signal.addEventListener("abort", kill);
-  const spawnFailure = new Promise<never>((_resolve, reject) => child.once("error", reject));
-  spawnFailure.catch(() => undefined);
   try {
     const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-    for (;;) {
-      const { done, value } = await Promise.race([lines.next(), spawnFailure]);
-      if (done === true) return;
-      yield value;
-    }
+    // Only the start can fail. Racing each line against a failure would keep all lines in memory.
+    await once(child, "spawn");
+    yield* lines;
   } finally {
     signal.removeEventListener("abort", kill);
     kill();

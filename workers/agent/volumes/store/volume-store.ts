@@ -6,6 +6,7 @@ import { type DataHistory, type TaskOwner, withTaskStart } from "../../../../src
 import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { isImageVolumeName } from "../../../../src/core/model/mounts.ts";
+import { QueuesByKey } from "../../../../src/core/model/queues-by-key.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import { parseStagingName } from "../../../../src/core/model/staging-volume.ts";
 import {
@@ -51,7 +52,7 @@ type OpenVolume = VolumeData & { readonly volume: EngineVolume };
 export class VolumeStore {
   readonly #input: VolumeStoreInput;
   readonly #files: HistoryFiles;
-  readonly #queues = new Map<string, SerialQueue>();
+  readonly #queues = new QueuesByKey(() => new SerialQueue());
 
   constructor(input: VolumeStoreInput) {
     this.#input = input;
@@ -340,8 +341,6 @@ export class VolumeStore {
   }
 
   #withLock<Result>(name: string, call: () => Promise<Result>): Promise<Result> {
-    const queue = this.#queues.get(name) ?? new SerialQueue();
-    this.#queues.set(name, queue);
-    return queue.run(call);
+    return this.#queues.run(name, call);
   }
 }
