@@ -94,6 +94,7 @@ export const PARTS: readonly Part[] = [
   lab("web", "web", "test/lab/web/*"),
   lab("kernel", "kernel", "test/lab/kernel/*"),
   program("chaos", "bun test/lab/chaos/main.ts --minutes 60", { needs: "lab" }),
+  program("months", "bun test/sim/months/main.ts"),
   program("mutants", "bun scripts/sim-mutants.ts"),
   program("new-seeds", `${SWEEP} --seeds 1000`),
   ...["pair", "sites", "volumes"].map((kind) => program(`new-seeds-${kind}`, `${SWEEP} --seeds 300 --${kind}`)),

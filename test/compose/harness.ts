@@ -14,6 +14,8 @@ import type { LocalPathsView } from "../../src/contract/volumes.ts";
 export type Options = {
   readonly environment?: Record<string, string>;
   readonly name?: string;
+  /** Default: SHA-256. */
+  readonly hash?: (bytes: Uint8Array) => string;
   readonly profiles?: readonly string[];
   /** Folders for which the stack already has a volume. If absent, the files are loaded without a cluster. */
   readonly known?: readonly string[];
@@ -44,7 +46,7 @@ export function load(texts: string | readonly string[], options: Options = {}): 
     },
     profiles: options.profiles ?? [],
     read: diskOf(options.files ?? {}),
-    hash: sha256,
+    hash: options.hash ?? sha256,
     nextRunTime,
     findBundle: (path) => ({
       files: new Map([["source", Buffer.from(path)]]),

@@ -1,6 +1,7 @@
 // Simulates an agent's disk, on which writes take time. If the process dies during a write, the file has either the old
 // or the new text, because the real agent writes by atomic rename. Files on tmpfs are lost at a reboot.
 
+import { STATE_DIR } from "../../../src/ssh/paths.ts";
 import type { AgentDisk } from "../../../workers/agent/state/disk.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
@@ -20,7 +21,7 @@ export class AgentFiles {
   readonly #scheduler: Scheduler;
   readonly #chance: SeededRandom;
   readonly durable = new Map<string, Contents>();
-  readonly #volatile = new Map<string, string>();
+  readonly volatileFiles = new Map<string, Contents>();
   health: DiskHealth = GOOD_DISK;
   /** Called after each durable write with the file name, the old text and the new text. */
   onWrite: (name: string, before: string | undefined, text: string) => void = () => {};
@@ -31,13 +32,13 @@ export class AgentFiles {
   }
 
   reboot(): void {
-    this.#volatile.clear();
+    this.volatileFiles.clear();
   }
 
   /** Deletes all files, as if the host was reinstalled. */
   wipe(): void {
     this.durable.clear();
-    this.#volatile.clear();
+    this.volatileFiles.clear();
   }
 
   text(name: string): string | undefined {
@@ -47,7 +48,8 @@ export class AgentFiles {
 
   /** Returns the text of a file on tmpfs. */
   volatile(name: string): string | undefined {
-    return this.#volatile.get(name);
+    const found = this.volatileFiles.get(name);
+    return typeof found === "string" ? found : undefined;
   }
 
   /** Returns the AgentDisk for one agent process. */
@@ -61,23 +63,24 @@ export class AgentFiles {
         return found instanceof Uint8Array ? found : undefined;
       },
       writeBytes: (name, bytes) => write(name, bytes),
-      list: async (directory) =>
-        [...this.durable.keys()]
-          .filter((name) => name.startsWith(`${directory}/`))
-          .map((name) => name.slice(directory.length + 1)),
-      path: (name) => `/var/lib/davit/${name}`,
+      list: async (directory) => namesIn(this.durable, directory),
+      path: (name) => `${STATE_DIR}/${name}`,
       remove: async (name) => void this.durable.delete(name),
-      // simulated stacks have no folders
-      writeFolder: async () => {},
-      readVolatile: async (name) => this.#volatile.get(name),
+      // A folder is one file. Those in volumes are not simulated.
+      writeFolder: async (path, entries) => {
+        if (path.startsWith(STATE_DIR)) this.durable.set(path.slice(STATE_DIR.length + 1), JSON.stringify(entries));
+      },
+      readVolatile: async (name) => this.volatile(name),
       writeVolatile: (name, text) =>
         this.#scheduler.later(0.1, lifetime, () => {
-          if (lifetime.isAlive) this.#volatile.set(name, text);
+          if (lifetime.isAlive) this.volatileFiles.set(name, text);
         }),
-      // simulated stacks have no secrets
-      writeVolatileMount: async (name) => `/run/davit/${name}`,
-      listVolatile: async () => [],
-      removeVolatile: async () => {},
+      writeVolatileMount: async (name, bytes) => {
+        this.volatileFiles.set(name, bytes);
+        return `/run/davit/${name}`;
+      },
+      listVolatile: async (directory) => namesIn(this.volatileFiles, directory),
+      removeVolatile: async (name) => void this.volatileFiles.delete(name),
     };
   }
 
@@ -99,4 +102,10 @@ export class AgentFiles {
       });
     });
   }
+}
+
+function namesIn(files: ReadonlyMap<string, Contents>, directory: string): readonly string[] {
+  return [...files.keys()]
+    .filter((name) => name.startsWith(`${directory}/`))
+    .map((name) => name.slice(directory.length + 1));
 }

@@ -179,6 +179,13 @@ export class Connection {
     return this.#ends.agent;
   }
 
+  /** Stops following the network if neither side is open any more. Returns whether that is so. */
+  releaseIfEnded(): boolean {
+    if (this.#ends.coordinator.isOpen || this.#ends.agent.isOpen) return false;
+    this.#stopListening();
+    return true;
+  }
+
   /** Delivers the last frames to each side again, like a resend after a missing acknowledgement. */
   repeat(): void {
     for (const side of ["coordinator", "agent"] as const) {

@@ -67,6 +67,11 @@ export class Scheduler {
   /** Called after each event and its promise callbacks. */
   afterEach: () => void = () => {};
 
+  /** The number of events that are yet to run. */
+  get pendingCount(): number {
+    return this.#heap.filter(({ run, lifetime }) => run !== undefined && lifetime?.isAlive !== false).length;
+  }
+
   /** Schedules a callback. `life` is the process or machine that owns it, or undefined for the simulation itself. */
   after(delayMs: number, lifetime: Lifetime | undefined, run: () => void): Timer {
     const event: Event = {

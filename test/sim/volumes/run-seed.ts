@@ -22,7 +22,7 @@ import { DataChecks } from "./data-checks.ts";
 import { DataOperator } from "./data-operator.ts";
 import { AdviceFollower } from "./follow-advice.ts";
 import { ProtectionChecks } from "./protection-checks.ts";
-import { SimVolumeClients } from "./volume-clients.ts";
+import { type DataWitness, SimVolumeClients } from "./volume-clients.ts";
 import { UNWRITTEN_SUFFIX, VolumeModel } from "./volume-model.ts";
 
 const FAULT_PHASE_MS = 240_000;
@@ -73,7 +73,7 @@ function randomStack(name: string, chance: SeededRandom): StackSpec {
 export function addVolumeControllers(
   cluster: Cluster,
   model: VolumeModel,
-  checks: DataChecks,
+  checks: DataWitness,
 ): () => SimVolumeClients | undefined {
   const { machine } = cluster;
   let clients: SimVolumeClients | undefined;

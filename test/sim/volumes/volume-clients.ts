@@ -23,18 +23,21 @@ const COPY_MS = 1_500;
 const TIMEOUT_MS = 8_000;
 const MAX_PAUSE_MS = 10_000;
 
+/** Learns of the requests that give up data. */
+export type DataWitness = Pick<DataChecks, "userChose" | "snapshotForgotten" | "delete">;
+
 /** The clients of one coordinator process. */
 export class SimVolumeClients implements VolumeClients {
   readonly #cluster: Cluster;
   readonly #model: VolumeModel;
-  readonly #checks: DataChecks;
+  readonly #checks: DataWitness;
   readonly #lifetime: Lifetime;
   /** The staging volumes of the imports that are being uploaded. */
   readonly #uploads = new Set<string>();
   /** Set as soon as the controllers, which need these clients, exist. */
   stagingCleanup: VolumeControllers["stagingCleanup"] | undefined;
 
-  constructor(cluster: Cluster, model: VolumeModel, checks: DataChecks, lifetime: Lifetime) {
+  constructor(cluster: Cluster, model: VolumeModel, checks: DataWitness, lifetime: Lifetime) {
     this.#cluster = cluster;
     this.#model = model;
     this.#checks = checks;

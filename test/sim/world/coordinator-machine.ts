@@ -365,6 +365,12 @@ export class CoordinatorMachine implements NetworkMachine {
     };
   }
 
+  /** A connection holds on to the processes and sessions at its ends, which would look like a leak of theirs. */
+  forgetEndedConnections(): void {
+    for (const connections of [this.#connections, ...[...this.#hosts.values()].map((host) => host.connections)])
+      for (const connection of connections) if (connection.releaseIfEnded()) connections.delete(connection);
+  }
+
   /** Delivers the last messages between the members again. */
   repeatMessages(): void {
     for (const connection of this.#accepted) connection.repeat();

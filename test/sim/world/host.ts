@@ -74,6 +74,9 @@ export class Host implements NetworkMachine {
   admitTask: AgentPorts["checkAndRecordVolumeUse"];
   releaseTask: AgentPorts["releaseTask"];
   readHistory: AgentPorts["readHistory"];
+  /** Set by the simulation of months, which gives the agent stored images and an image pruner. */
+  fetchImage: AgentPorts["fetchImage"];
+  onAgentLoaded: (core: AgentCore, ports: AgentPorts) => void = () => {};
   isMemoryLow = false;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
@@ -224,53 +227,53 @@ export class Host implements NetworkMachine {
     const issuerKeys = await IssuerKeys.load(disk, this.plan.issuerKeys);
     // Loading takes a moment, during which the agent may be killed.
     await clock.sleep(this.chance.between(20, 200));
-    const core = await AgentCore.load(
-      {
-        engine: new EnginePort(this.engine, lifetime),
-        clock,
-        random: this.chance.fork(`agent ${this.#simulation.scheduler.count}`).port,
-        log: this.#simulation.journal.logOf(`${this.name} agent`),
-        disk,
-        hasher: simHasher,
-        cipher: { encrypt: (text) => text, decrypt: (encrypted) => encrypted },
-        verifier: verifierOf(() => issuerKeys.all),
-        signer: signerBy(() => `agent-${this.name}`),
-        issuerKeys,
-        probes: {
-          probe: (target) =>
-            this.#simulation.scheduler.later(this.chance.exponential(PROBE_MS), lifetime, () =>
-              this.engine.probe(target.containerId),
-            ),
-        },
-        sockets: { listeners: () => [], counters: () => undefined },
-        runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
-        watchdog: this.watchdog,
-        checkAndRecordVolumeUse: this.admitTask,
-        releaseTask: this.releaseTask,
-        readHistory: this.readHistory,
-        portOwners: () => () => undefined,
-        containerNetwork: {
-          bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),
-          findResolvConfPath: () => undefined,
-        },
-        readNodeInfo: async () => this.facts(),
-        readResources: () => this.#resources(),
-        networkControllers: this.rules.partsOf(lifetime),
-        peers: {
-          links: new SimPeerLinks(this.#simulation, this, lifetime),
-          verifierOf: (key) => verifierOf(() => [key]),
-          intervalMs: this.#simulation.peerIntervalMs,
-        },
+    const ports: AgentPorts = {
+      engine: new EnginePort(this.engine, lifetime),
+      clock,
+      random: this.chance.fork(`agent ${this.#simulation.scheduler.count}`).port,
+      log: this.#simulation.journal.logOf(`${this.name} agent`),
+      disk,
+      hasher: simHasher,
+      cipher: { encrypt: (text) => text, decrypt: (encrypted) => encrypted },
+      verifier: verifierOf(() => issuerKeys.all),
+      signer: signerBy(() => `agent-${this.name}`),
+      issuerKeys,
+      probes: {
+        probe: (target) =>
+          this.#simulation.scheduler.later(this.chance.exponential(PROBE_MS), lifetime, () =>
+            this.engine.probe(target.containerId),
+          ),
       },
-      {
-        nodeId: this.id,
-        clusterId: CLUSTER_ID,
-        bootId: this.bootId,
-        version: "1.0.0",
-        limits: { inspect: 8, change: 8, pull: 3, start: 8, hook: 16, stop: 64 },
+      sockets: { listeners: () => [], counters: () => undefined },
+      runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
+      watchdog: this.watchdog,
+      checkAndRecordVolumeUse: this.admitTask,
+      releaseTask: this.releaseTask,
+      readHistory: this.readHistory,
+      fetchImage: this.fetchImage,
+      portOwners: () => () => undefined,
+      containerNetwork: {
+        bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),
+        findResolvConfPath: () => undefined,
       },
-    );
+      readNodeInfo: async () => this.facts(),
+      readResources: () => this.#resources(),
+      networkControllers: this.rules.partsOf(lifetime),
+      peers: {
+        links: new SimPeerLinks(this.#simulation, this, lifetime),
+        verifierOf: (key) => verifierOf(() => [key]),
+        intervalMs: this.#simulation.peerIntervalMs,
+      },
+    };
+    const core = await AgentCore.load(ports, {
+      nodeId: this.id,
+      clusterId: CLUSTER_ID,
+      bootId: this.bootId,
+      version: "1.0.0",
+      limits: { inspect: 8, change: 8, pull: 3, start: 8, hook: 16, stop: 64 },
+    });
     this.#core = core;
+    this.onAgentLoaded(core, ports);
     this.disturbedMs = this.#simulation.nowMs;
     void core.run(this.#stop.signal);
   }
