@@ -84,6 +84,7 @@ export const PARTS: readonly Part[] = [
   lab("takeover-upgrade", "long-lab", "test/lab/long/{standby,upgrade}.*"),
   lab("extended", "long-lab", "test/lab/extended/*"),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
+  lab("bad-days", "tutorial", "test/lab/tutorial/bad-days.*"),
   program("demo", "bun scripts/demo.ts --once", { needs: "lab" }),
   lab("standby", "standby", "test/lab/standby/*"),
   lab("address", "address", "test/lab/address/*"),

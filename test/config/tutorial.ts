@@ -1,4 +1,5 @@
-// The commands of docs/tutorial.md on virtual hosts. One test runs them all, so it may take much longer than others.
+// The commands of docs/tutorial.md and docs/bad-days.md on virtual hosts. One test runs many of them, so it may take
+// much longer than others.
 
 import { defineConfig } from "vitest/config";
 import lab from "./lab.ts";

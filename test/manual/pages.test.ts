@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { PAGES } from "../../src/cli/manual/pages.ts";
+import { SECTIONS_BY_EVENT } from "../lab/tutorial/bad-days-sections.ts";
 import { readSteps } from "../lab/tutorial/steps.ts";
 import { isDocument } from "../tidy/doc-paths.ts";
 import { ROOT, type Source, sources } from "../tidy/sources.ts";
@@ -53,6 +54,14 @@ test("every message that the troubleshooting page quotes is in davit's code", ()
 test("the tutorial's lab test runs or compares every code block of the tutorial", () => {
   expect(readSteps(documents.get("docs/tutorial.md") ?? "").length).toBeGreaterThan(10);
   expect(() => readSteps("# Start\n```bash\ndavit ps\n```\n")).toThrow('a block in "Start"');
+});
+
+test("the lab test of the bad days runs every code block of that page", () => {
+  const page = documents.get("docs/bad-days.md") ?? "";
+  const [_ownValues, ...steps] = readSteps(page);
+  expect(new Set(steps.map(({ section }) => section))).toEqual(new Set(Object.values(SECTIONS_BY_EVENT).flat()));
+  expect(steps.filter(({ output }) => output !== undefined)).toEqual([]);
+  expect(page).not.toMatch(/^ {4}/m);
 });
 
 function brokenLinks({ path, text }: Source): readonly string[] {
