@@ -132,10 +132,11 @@ function processTerminal(writeOut: WriteOut): Terminal {
 
 async function ask(question: string, options: { readonly hidden?: boolean } = {}): Promise<string | undefined> {
   if (!process.stdin.isTTY) return undefined;
-  process.stderr.write(question);
   const discard = new Writable({ write: (_chunk, _encoding, done) => done() });
   const output = options.hidden === true ? discard : process.stderr;
   const reader = createInterface({ input: process.stdin, output, terminal: true });
+  // The reader has switched off the terminal's echo, so even an immediate answer stays hidden.
+  process.stderr.write(question);
   try {
     return await new Promise<string | undefined>((resolve) => {
       reader.once("line", resolve);
