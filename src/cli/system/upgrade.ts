@@ -66,7 +66,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "upgrade the coordinator, then the nodes one by one, to this version of davit",
     fullDescription:
-      "Upgrades the coordinator, then the nodes one by one. Run it with the new davit, on the coordinator's machine (as root) or with DAVIT_HOST=ssh://user@host. With a standby, either machine will do, and both are upgraded. It checks everything first, shows its plan and asks. No container restarts, and connections stay open. It stops at the first problem; run it again to continue. SSH is needed only for nodes that still run version 0.1.0: --user, --identity and --ssh-config apply to those. --back returns to the version before the last upgrade and keeps the current data.",
+      "Upgrades the coordinator, then the nodes one by one. Run it with the new davit, on the coordinator's machine (as root) or with DAVIT_HOST=ssh://user@host. With a standby, either machine will do, and both are upgraded. It checks everything first, shows its plan and asks. No container restarts, except those of functions with a new runtime. Connections stay open, except those to published ports over IPv6. It stops at the first problem; run it again to continue. SSH is needed only for nodes that still run version 0.1.0: --user, --identity and --ssh-config apply to those. --back returns to the version before the last upgrade and keeps the current data.",
   },
   parameters: {
     flags: {
