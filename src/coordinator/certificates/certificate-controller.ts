@@ -99,12 +99,13 @@ export class CertificateController extends Controller {
       await queue.commit((state) => switchSpares(state, toSwitch));
       return 0;
     }
+    const [nextAcmeOrder] = toObtain.filter(({ source }) => source === "acme");
+    // Run one order at a time, because public ACME servers have rate limits. This comes before any await: an order
+    // that ended meanwhile would still be in the plan, and be repeated.
+    if (nextAcmeOrder !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeOrder));
     if (toDelete.length > 0) await queue.commit((state) => removeCertificateRecords(state, toDelete));
     for (const requiredCertificate of toObtain.filter(({ source }) => source === "internal"))
       await this.#issueInternal(requiredCertificate);
-    const [nextAcmeOrder] = toObtain.filter(({ source }) => source === "acme");
-    // Run one order at a time, because public ACME servers have rate limits.
-    if (nextAcmeOrder !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeOrder));
     for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
     const needingAdvice = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
     if (needingAdvice.length > 0) this.jobs.run("renewal advice", () => this.#refreshAdvice(needingAdvice));

@@ -21,6 +21,7 @@ class Authority implements CertificateIssuer {
   readonly requests: IssueRequest[] = [];
   advice: { readonly fromMs: number; readonly untilMs: number; readonly validForMs: number } | undefined;
   refusal: IssueRefusedError | undefined;
+  orderMs = 0;
   readonly #clock: FakeClock;
 
   constructor(clock: FakeClock) {
@@ -29,6 +30,7 @@ class Authority implements CertificateIssuer {
 
   async issue(request: IssueRequest): Promise<string> {
     this.requests.push(request);
+    if (this.orderMs > 0) await this.#clock.sleep(this.orderMs);
     if (this.refusal === undefined) return `${this.#clock.nowMs()}|`;
     await request.publishChallenge({ kind: "http", token: "t", keyAuthorization: "t.key" });
     throw this.refusal;
@@ -37,7 +39,10 @@ class Authority implements CertificateIssuer {
   renewalInfo = () => Promise.resolve(this.advice);
 }
 
-function start(refusal?: IssueRefusedError): {
+function start(
+  refusal?: IssueRefusedError,
+  { orderMs = 0, commitMs = 0 } = {},
+): {
   readonly clock: FakeClock;
   readonly authority: Authority;
   readonly loop: CertificateController;
@@ -46,8 +51,14 @@ function start(refusal?: IssueRefusedError): {
   const clock = new FakeClock();
   const authority = new Authority(clock);
   authority.refusal = refusal;
+  authority.orderMs = orderMs;
   let revision = 0;
-  const store: Pick<Store, "commit"> = { commit: async () => ({ revision: ++revision, events: [] }) };
+  const store: Pick<Store, "commit"> = {
+    commit: async () => {
+      if (commitMs > 0) await clock.sleep(commitMs);
+      return { revision: ++revision, events: [] };
+    },
+  };
   const state = emptyState();
   const ingress = [{ host: HOST, path: "/", port: 80, tls: "auto" }];
   state.service.set("s1", { id: "s1", version: 1, name: "web" } as never);
@@ -98,6 +109,18 @@ test("a certificate is renewed within hours when its authority asks for an early
   expect(authority.requests.length).toBeLessThan(10);
   expect(authority.requests[1]).toMatchObject({ host: HOST, replacedCertificatePem: first });
   loop.stop();
+});
+
+test("an order that ends while other certificates are being stored is not repeated", async () => {
+  const { clock, authority, loop, queue } = start(undefined, { orderMs: 150, commitMs: 100 });
+  onTestFinished(() => loop.stop());
+  await clock.advance(0);
+  const ingress = [HOST, "a.test", "b.test"].map((host) => ({ host, path: "/", port: 80, tls: "auto" }));
+  const record = { id: "s1/1", serviceId: "s1", version: 1, spec: { ingress } } as never;
+  void queue.commit(() => ({ changes: [{ op: "put", kind: "serviceVersion", record }], result: undefined }));
+  await clock.advance(5_000);
+  expect(queue.state.certificate.size).toBe(3);
+  expect(authority.requests).toHaveLength(1);
 });
 
 test("a rate-limited certificate order is not retried before the time that the certificate authority specifies", async () => {
