@@ -266,6 +266,19 @@ test("when one volume's backup repository cannot be read, `volume snapshots` nam
   expect(cli.stderr).toContain("cannot list the backups of a_data: unable to open config file");
 });
 
+test("the question of a restore from a repository gives the age of its newest complete backup", async () => {
+  const { backend, client } = await shop();
+  const cli = new Harness({ client, answers: ["n"] });
+  const hoursAgo = (hours: number): number => cli.nowMs - hours * 3_600_000;
+  backend.snapshotsOf = () => [
+    { id: "aa", atMs: hoursAgo(9) },
+    { id: "bb", atMs: hoursAgo(5) },
+    { id: "cc", atMs: hoursAgo(2), isIncomplete: true },
+  ];
+  await cli.run("volume", "restore", "old_data", "--from", "/mnt/nas");
+  expect(cli.asked.join()).toContain("the newest backup of old_data in /mnt/nas, which is 5 h old?");
+});
+
 test("a removed volume's backups can be listed with their sizes, and restored into a new volume before the new volume's stack is deployed", async () => {
   const { backend, client } = await shop();
   backend.snapshotsOf = (name) => (name === "old_data" ? [{ id: "1a2b3c4d", atMs: 0, bytes: 3 * 1_048_576 }] : []);

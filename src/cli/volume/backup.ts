@@ -178,18 +178,15 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
   async func({ snapshot, node, yes, deletePrevious, cancel, ...flags }, ref) {
     if (cancel) return await cancelRestore(this, ref);
     if (node !== undefined) await warnOfTarget(this, ref, node);
-    if ((snapshot ?? "latest") === "latest") await warnOfNewestBackup(this, ref, node, sourceOf(flags));
-    if (
-      !yes &&
-      !(await askConfirmation(
-        this,
-        `Replace the current data of ${ref} with ${await describeBackup(this, ref, snapshot, sourceOf(flags))}?`,
-        "run the command again with --yes",
-      ))
-    )
+    const from = sourceOf(flags);
+    const backup =
+      (snapshot ?? "latest") !== "latest"
+        ? `the backup ${snapshot}`
+        : await (from === undefined ? checkNewestBackup(this, ref, node) : checkNewestInSource(this, ref, node, from));
+    const question = `Replace the current data of ${ref} with ${backup}?`;
+    if (!yes && !(await askConfirmation(this, question, "run the command again with --yes")))
       return printInfo(this, "nothing was changed");
     const client = await this.client();
-    const from = sourceOf(flags);
     const body = {
       ...optionalField("snapshot", snapshot),
       ...optionalField("node", node),
@@ -213,18 +210,29 @@ async function cancelRestore(context: CliContext, ref: string): Promise<void> {
   await printTransferOutcome(context, id, ["volume.restore_cancelled"]);
 }
 
-/** Names the backup that a restore will use, with its age if davit knows that. */
-async function describeBackup(
+/** Prints the warnings about the newest backup in a repository, and returns its description with its age. */
+async function checkNewestInSource(
   context: CliContext,
   ref: string,
-  snapshot: string | undefined,
-  from: BackupSourceRequest | undefined,
+  node: string | undefined,
+  from: BackupSourceRequest,
 ): Promise<string> {
-  if (snapshot !== undefined && snapshot !== "latest") return `the backup ${snapshot}`;
-  if (from !== undefined)
-    return `the newest backup of ${from.volume ?? ref}${from.repository === undefined ? "" : ` in ${from.repository}`}`;
+  const client = await context.client();
+  const body = { from, ...optionalField("node", node) };
+  // The request for the restore reads this repository too, and reports any error.
+  const snapshots = await client("POST /v1/volumes/{ref}/snapshots/search", { ref, body }).catch(() => []);
+  warnOfSkippedSnapshot(context, snapshots);
+  const newest = snapshots.findLast(({ isIncomplete }) => isIncomplete !== true);
+  const place = from.repository === undefined ? "" : ` in ${from.repository}`;
+  const age = newest === undefined ? "" : `, which is ${formatAge(newest.at, context.nowMs())} old`;
+  return `the newest backup of ${from.volume ?? ref}${place}${age}`;
+}
+
+/** Prints the warnings about a volume's newest backup, and returns its description with its age. */
+async function checkNewestBackup(context: CliContext, ref: string, node: string | undefined): Promise<string> {
   const client = await context.client();
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
+  await warnOfNewestBackup(context, ref, node, backup);
   if (backup?.lastAt === undefined) return "its newest backup";
   const origin = backup.isOfEarlierData === true ? " and of old data" : "";
   const loss = backup.hasShrunk === true ? ", and lacks much of the data of an older backup" : "";
@@ -239,19 +247,10 @@ async function warnOfNewestBackup(
   context: CliContext,
   ref: string,
   node: string | undefined,
-  from: BackupSourceRequest | undefined,
+  backup: VolumeBackupView | undefined,
 ): Promise<void> {
   const client = await context.client();
   const nodeField = optionalField("node", node);
-  if (from !== undefined) {
-    const body = { from, ...nodeField };
-    // The request for the restore reads this repository too, and reports any error.
-    return warnOfSkippedSnapshot(
-      context,
-      await client("POST /v1/volumes/{ref}/snapshots/search", { ref, body }).catch(() => []),
-    );
-  }
-  const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
   for (const warning of backup?.warnings ?? []) printInfo(context, `warning about the newest backup: ${warning}`);
   if (backup?.isOfEarlierData === true)
     printInfo(context, `the newest backup is ${EARLIER_DATA_NOTE}; davit volume snapshots ${ref} lists the others`);
