@@ -19,7 +19,11 @@ export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliConte
     const recovery = await (await this.client())("GET /v1/recovery");
     if (json) return printJson(this, recovery);
     printResult(this, recovery.key);
-    if (recovery.copies.length > 0) printInfo(this, renderStateBackups(recovery, this.nowMs()));
+    if (recovery.copies.length > 0)
+      printInfo(
+        this,
+        `It opens these copies of the coordinator's state:\n${renderStateBackups(recovery, this.nowMs())}`,
+      );
   },
 });
 
