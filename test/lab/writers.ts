@@ -19,7 +19,7 @@ export function writerService(stack: LabStack, more: ServiceText = {}, pauseSeco
     environment: { SERVICE: "{{.Service.Name}}", NODE: "{{.Node.Hostname}}", PAUSE_SECONDS: String(pauseSeconds) },
     volumes: [`${LOG_FOLDER}:/log`],
     stop_grace_period: "2s",
-    "x-davit": { on_lease_lost: "stop", lease: `${LEASE_SECONDS}s`, drain: "0s" },
+    "x-davit": { on_lease_lost: "stop", lease: `${LEASE_SECONDS}s`, drain: "0s", unpinned: ["/log"] },
     ...more,
   };
 }
