@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeView } from "../../../src/contract/nodes.ts";
+import type { StandbyView } from "../../../src/contract/standby.ts";
 import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
 import { AGENT_BINARY } from "../../../src/ssh/paths.ts";
 import { onlyCommandIn } from "../../remedies/commands.ts";
@@ -112,6 +113,8 @@ test("node rm --force removes a reinstalled standby without advising itself, and
   await lab.destroy("n1");
   await lab.add("n1", "ready");
   await remedyFor("node_down", "the host key changed");
+  const isAlone = async (): Promise<boolean> => !(await survivor.get<StandbyView>("/v1/standby")).isPaired;
+  await waitUntil("the primary has noticed that its standby is gone", TIMEOUT_MS, isAlone);
   const { stdout, stderr } = await survivor.cli(["node", "rm", "--force", "n1"], { timeoutMs: TIMEOUT_MS });
   expect(stdout, stderr).toContain("removed n1");
   expect(stderr).not.toMatch(/davit node (rm|update)/);
