@@ -30,7 +30,8 @@ export function seconds(milliseconds: number): string {
 
 /** Formats milliseconds as their median and range, in seconds. */
 export function formatWithRange(times: readonly number[]): string {
-  return `${seconds(median(times))} [${seconds(Math.min(...times))} – ${seconds(Math.max(...times))}]`;
+  const [min, max] = [Math.min(...times), Math.max(...times)].map((ms) => (ms / 1000).toFixed(2));
+  return `${seconds(median(times))} [${min}–${max}]`;
 }
 
 /** Renders a Markdown table that is also aligned for a terminal. */

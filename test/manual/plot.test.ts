@@ -1,16 +1,14 @@
-// Draws docs/performance.svg from the table "Beside Swarm" in docs/performance.md, and checks that the file is current.
-// After a change, run: npx bun --bun run vitest run test/manual/plot -u
+// Draws docs/performance.svg from the stored result of the benchmark `swarm`, and checks that the file is current.
+// After a change, run: npx bun --bun run vitest run test/manual -u
 
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { readResults } from "../../bench/results.ts";
 import { ROOT } from "../tidy/sources.ts";
 
 type Seconds = { readonly median: number; readonly min: number; readonly max: number };
 type Row = { readonly operation: string; readonly davit: Seconds; readonly swarm: Seconds };
 
-const CELL = String.raw`([\d.]+) \[([\d.]+)–([\d.]+)\]`;
-const ROW = new RegExp(String.raw`^\| ([^|]+) \| ${CELL} \| ${CELL} \|`, "gm");
 const WIDTH = 800;
 const BARS_LEFT = 280;
 const BARS_WIDTH = 470;
@@ -19,24 +17,20 @@ const ROW_HEIGHT = 52;
 const BAR_HEIGHT = 18;
 const COLORS = { davit: "#2f7ed8", swarm: "#b4bac1" };
 
-test("docs/performance.svg shows the figures of davit and Swarm that docs/performance.md has", async () => {
-  const page = readFileSync(join(ROOT, "docs/performance.md"), "utf8");
-  const rows = readRows(page.split(/^## /m).find((section) => section.startsWith("Beside Swarm")) ?? "");
+test("docs/performance.svg shows the stored figures of davit and Swarm", async () => {
+  const rows = (readResults().get("swarm")?.rows ?? []).map(({ what, davit, floor = "" }) => ({
+    operation: what,
+    davit: readSeconds(davit),
+    swarm: readSeconds(floor),
+  }));
   expect(rows.length).toBeGreaterThan(0);
   await expect(draw(rows)).toMatchFileSnapshot(join(ROOT, "docs/performance.svg"));
 });
 
-function readRows(section: string): readonly Row[] {
-  const seconds = ([median, min, max]: readonly string[]): Seconds => ({
-    median: Number(median),
-    min: Number(min),
-    max: Number(max),
-  });
-  return [...section.matchAll(ROW)].map(([, operation = "", ...cells]) => ({
-    operation,
-    davit: seconds(cells),
-    swarm: seconds(cells.slice(3)),
-  }));
+/** Reads the first figure of a cell, such as "1.70 s [1.60–2.20]". */
+function readSeconds(cell: string): Seconds {
+  const [, median, min, max] = /([\d.]+) s \[([\d.]+)–([\d.]+)\]/.exec(cell) ?? expect.fail(`no figure in '${cell}'`);
+  return { median: Number(median), min: Number(min), max: Number(max) };
 }
 
 function draw(rows: readonly Row[]): string {

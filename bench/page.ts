@@ -1,0 +1,112 @@
+// Renders the tables of docs/performance.md from the results of the benchmarks. Pure.
+
+import type { Result, Results } from "./results.ts";
+import type { Row } from "./statistics.ts";
+
+/** The page is generated from this line to the one after it. The rest has the figures of tests, written by hand. */
+const BEGIN = "<!-- generated from bench/results: npx bun --bun run vitest run test/manual -u -->";
+const END = "<!-- end of the generated part -->";
+
+type Section = { readonly title: string; readonly benchmarks: readonly string[]; readonly method: string };
+
+export const SECTIONS: readonly Section[] = [
+  {
+    title: "Beside Swarm",
+    benchmarks: ["swarm"],
+    method: `Swarm and davit take turns on three hosts. *Engines alone* are the same containers, started through Docker's API.
+
+![Seconds that davit and Swarm take for the five operations in the table](performance.svg)`,
+  },
+  {
+    title: "With a standby",
+    benchmarks: ["takeover", "standby"],
+    method: "Three hosts. Swarm has its default settings.",
+  },
+  {
+    title: "Hosts and tasks",
+    benchmarks: ["init", "joins", "replicas", "healing", "restore"],
+    method: "Processor times are those of the 30 replicas, beside those of the engines alone.",
+  },
+  {
+    title: "Network",
+    benchmarks: ["ingress", "packets", "routes", "names", "waking"],
+    method:
+      "For the ingress, wrk keeps 32 HTTPS connections to a small function, and the proxies take turns on one host.",
+  },
+  {
+    title: "Functions",
+    benchmarks: ["functions", "function-requests", "light", "blobs", "scaling"],
+    method: "The container runs the same file with Bun. Scaling is measured once.",
+  },
+  {
+    title: "Data and logs",
+    benchmarks: ["volumes", "logs"],
+    method: "The data is random, in ten large and 2,000 small files. Speeds are those of the whole command.",
+  },
+  {
+    title: "Idle",
+    benchmarks: ["idle", "idle-ten"],
+    method: "Each run lasts 100 s. Memory is resident memory; more than half of it is pages of the program's file.",
+  },
+  {
+    title: "Edge nodes",
+    benchmarks: ["edge"],
+    method: "One device behind NAT at 1 Mbit/s, 300 ms and 2 % loss, measured once. The upgrade keeps the runtime.",
+  },
+  {
+    title: "API and large inputs",
+    benchmarks: ["api", "compose", "dashboard", "limits"],
+    method: `Each input near the [limits](limits.md) is sent once. *Stall* is the coordinator's most processor time between two
+answers; after 3 s, nodes would count as unresponsive.`,
+  },
+];
+
+/** Returns the page with its tables made anew. */
+export function renderPage(page: string, results: Results): string {
+  const [before, after] = [page.split(BEGIN), page.split(END)];
+  if (before.length !== 2 || after.length !== 2) throw new Error(`the page must have the lines ${BEGIN} and ${END}`);
+  const sections = SECTIONS.map((section) => renderSection(section, results));
+  return `${before[0]}${[BEGIN, renderOrigins(results), ...sections, END].join("\n\n")}${after[1]}`;
+}
+
+/** Says once which commit and machine the figures are from. If they differ, it names the benchmarks of each. */
+function renderOrigins(results: Results): string {
+  const originOf = ({ commit, machine }: Result): string => `commit ${commit}, on ${machine}`;
+  const groups = Map.groupBy(results, ([, result]) => originOf(result));
+  if (groups.size === 1) return `Measured at ${[...groups.keys()].join()}.`;
+  const rows = [...groups].map(([origin, group]) => [
+    origin,
+    group
+      .map(([name]) => name)
+      .sort()
+      .join(", "),
+  ]);
+  return renderTable(["measured at", "benchmarks"], rows.toSorted());
+}
+
+function renderSection({ title, benchmarks, method }: Section, results: Results): string {
+  const measured = benchmarks.flatMap((name) => {
+    const result = results.get(name);
+    return result === undefined ? [] : { name, ...result };
+  });
+  const commands = [...Map.groupBy(measured, ({ runs }) => runs)].map(
+    ([runs, group]) => `    npm run bench -- ${group.map(({ name }) => name).join(" ")} --runs ${runs}`,
+  );
+  const rows = measured.flatMap((result) => result.rows.map(cellsOf));
+  const missing = benchmarks.filter((name) => !results.has(name)).map((name) => `\`${name}\``);
+  return [
+    `## ${title}`,
+    ...(rows.length === 0 ? [] : [commands.join("\n"), method, renderTable(["", "davit", "beside", "target"], rows)]),
+    ...(missing.length === 0 ? [] : [`Not measured: ${missing.join(", ")}.`]),
+  ].join("\n\n");
+}
+
+function cellsOf({ what, davit, floor = "", target, holds }: Row): readonly string[] {
+  return [what, davit, floor, holds ? target : `**missed:** ${target}`];
+}
+
+function renderTable(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  const line = (cells: readonly string[]): string =>
+    `|${cells.map((cell) => (cell === "" ? " " : ` ${cell.replaceAll("|", "\\|")} `)).join("|")}|`;
+  return [head, head.map(() => "---"), ...rows].map(line).join("\n");
+}

@@ -1,0 +1,39 @@
+// Checks that docs/performance.md shows the stored results of the benchmarks.
+// After a run of them, update the page and its plot: npx bun --bun run vitest run test/manual -u
+
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { BENCHMARKS } from "../../bench/benchmarks.ts";
+import { renderPage, SECTIONS } from "../../bench/page.ts";
+import { readResults } from "../../bench/results.ts";
+import { ROOT } from "../tidy/sources.ts";
+
+const PATH = join(ROOT, "docs/performance.md");
+const page = readFileSync(PATH, "utf8");
+const row = { what: "start", davit: "2 s", target: "≤ 1 s", holds: false };
+const result = { commit: "aaaa", machine: "a machine", runs: 3, rows: [row] };
+
+test("docs/performance.md shows the stored results of the benchmarks", async () => {
+  await expect(renderPage(page, readResults())).toMatchFileSnapshot(PATH);
+});
+
+test("the page of figures has a place for every benchmark", () => {
+  expect(SECTIONS.flatMap(({ benchmarks }) => benchmarks).toSorted()).toEqual(Object.keys(BENCHMARKS).toSorted());
+});
+
+test("the page of figures shows a missed target as missed, and names the benchmarks that have no result", () => {
+  const text = renderPage(page, new Map([["takeover", result]]));
+  expect(text).toContain("Measured at commit aaaa, on a machine.");
+  expect(text).toContain("npm run bench -- takeover --runs 3\n");
+  expect(text).toContain("| start | 2 s | | **missed:** ≤ 1 s |\n\nNot measured: `standby`.");
+});
+
+test("if results are from different commits, the page of figures says which are from which", () => {
+  const text = renderPage(page, new Map(Object.entries({ swarm: result, api: { ...result, commit: "bbbb" } })));
+  expect(text).toContain("| commit aaaa, on a machine | swarm |\n| commit bbbb, on a machine | api |");
+});
+
+test("a page of figures without its markers is refused", () => {
+  expect(() => renderPage("# Performance\n", new Map())).toThrow("the page must have the lines");
+});
