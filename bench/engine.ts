@@ -57,7 +57,7 @@ export class DirectEngine {
   async watch(label: string, signal: AbortSignal, onChange: () => void): Promise<void> {
     const filters = encodeURIComponent(JSON.stringify({ label: [label], event: ["start", "die", "stop"] }));
     const { body } = await fetch(`http://engine/events?filters=${filters}`, { unix: this.#socket, signal });
-    for await (const _event of body ?? []) onChange();
+    for await (const _ of body ?? []) onChange();
   }
 
   /** Creates and starts a container on a network, and returns its ID. */
