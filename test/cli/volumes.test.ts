@@ -650,6 +650,19 @@ test("a deployment gets a Docker volume on a node whose agent is too old to chec
   expect(JSON.stringify(await deploy(client, body))).toContain("The service gets that data");
 });
 
+test("a token deploys a stack with more existing Docker volumes on one node than it may have streams there", async () => {
+  const { backend, clientOf } = await serve();
+  join(backend, "n1");
+  const names = Array.from({ length: 70 }, (_, at) => `shop_data${at}`);
+  backend.foreignVolumes.set("n1", names);
+  const body = stackOf(
+    "shop",
+    names.map((volume, at) => serviceOf("shop", `store${at}`, { replicas: 1, volume })),
+  );
+  await deploy(await clientOf("deployer"), body);
+  expect(backend.model.state.volume.size).toBe(names.length);
+});
+
 test("a confined token does not learn which container uses a Docker volume", async () => {
   const serving = await serve();
   join(serving.backend, "n1");

@@ -58,9 +58,9 @@ export async function checkNotInUse(
   actor: Actor,
   existing: readonly ExistingData[],
 ): Promise<void> {
-  await Promise.all(
-    existing.flatMap(({ dockerVolume, nodes }) => nodes.map((node) => checkOnNode(deps, actor, node, dockerVolume))),
-  );
+  // One volume at a time, because a token may have only a few streams on each node.
+  for (const { dockerVolume, nodes } of existing)
+    await Promise.all(nodes.map((node) => checkOnNode(deps, actor, node, dockerVolume)));
 }
 
 async function checkOnNode(
