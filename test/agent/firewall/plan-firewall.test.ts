@@ -42,6 +42,13 @@ describe("the nftables table", () => {
     await expect(renderRuleset(planFirewall(view, FACTS))).toMatchFileSnapshot("../../golden/packet-rules.nft");
   });
 
+  test("the assignment of a task that the routes already name changes no rule", () => {
+    const before = viewOf([web], { tasks: [] });
+    const after = viewOf([web], { tasks: [taskAt("10.210.1.10")] });
+    expect(elements(before, "own")).toEqual(["10.210.1.10 . 10.210.1.10"]);
+    expect(planFirewall(after, FACTS)).toEqual(planFirewall(before, FACTS));
+  });
+
   test("the nftables table omits a port published on a specific IPv6 address, which would make the whole table invalid", () => {
     const ports = [{ published: 8_000, target: 80, protocol: "tcp", hostIp: "::1" }] as const;
     const hostPorts = [{ published: 9_000, target: 80, protocol: "tcp", hostIp: "::1" }] as const;

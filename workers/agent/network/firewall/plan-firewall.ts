@@ -48,9 +48,7 @@ function fixedSets(
   const peerMarks = addresses.peerNumbers.map(
     (nodeNumber) => [tunnelMacAddress(nodeNumber), hex(PEER_MARK_BASE + nodeNumber)] as const,
   );
-  const hairpinPairs = view.tasks
-    .filter((task) => task.container.networkMode === undefined)
-    .map((task) => `${task.address} . ${task.address}`);
+  const hairpinPairs = ownAddresses(view).map((address) => `${address} . ${address}`);
   const hostPorts = bindablePorts(view.tasks.flatMap((task) => task.hostPorts));
   const onAllAddresses = hostPorts.filter((port) => isAnyAddress(port.hostIp));
   const onOneAddress = hostPorts.filter((port) => !onAllAddresses.includes(port));
@@ -84,4 +82,14 @@ function fixedSets(
       },
     ],
   ];
+}
+
+/**
+ * Returns the addresses of this node's containers, some of them twice. The routes name a new task before its assignment
+ * arrives, so the assignment needs no second load of rules, for which the task would have to wait.
+ */
+function ownAddresses({ node, services, tasks }: NetworkView): readonly string[] {
+  const routed = services.flatMap(({ endpoints }) => endpoints.filter(({ nodeId }) => nodeId === node.nodeId));
+  const assigned = tasks.filter((task) => task.container.networkMode === undefined);
+  return [...routed, ...assigned].map(({ address }) => address);
 }
