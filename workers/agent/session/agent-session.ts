@@ -27,8 +27,9 @@ import { checkVoteToken } from "./witness.ts";
 
 /**
  * The minimum interval between "taskStatus" frames. The first change is sent immediately, and later ones are batched.
+ * It is short, because "healthy" often follows "running" within milliseconds, and the next step of an update waits for it.
  */
-export const STATUS_BATCH_MS = 30;
+export const STATUS_BATCH_MS = 10;
 /** In the main site, the connection is closed if the coordinator does not complete the handshake within this time. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;
 
