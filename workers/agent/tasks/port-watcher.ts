@@ -66,7 +66,9 @@ export class PortWatcher {
 
   #start(target: PortTarget): void {
     const startedAtMs = this.#clock.bootMs();
-    const timer = this.#clock.after(FIRST_SCAN_MS, () => this.#scan(watch));
+    // A scan would delay the first health checks, and the watch starts over when one of them passes.
+    const delayMs = target.isCheckPending ? SHORT_INTERVAL_MS : FIRST_SCAN_MS;
+    const timer = this.#clock.after(delayMs, () => this.#scan(watch));
     const watch: Watch = { target, timer, startedAtMs, changedAtMs: startedAtMs };
     this.#watches.set(target.containerId, watch);
   }
