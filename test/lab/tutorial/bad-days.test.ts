@@ -92,7 +92,8 @@ function writeComposeFile({ version = "v1", copies = 1, constraints = [] as read
     environment: { POSTGRES_DB: "app" },
     volumes: ["data:/var/lib/postgresql/data", "dumps:/dumps"],
     deploy: { placement: { constraints } },
-    "x-davit": { secret_env: { POSTGRES_PASSWORD: "db_password" }, health: { tcp: { port: 5432 }, interval: "2s" } },
+    healthcheck: { test: "psql -h 127.0.0.1 -U postgres -l", interval: "2s", start_period: "1m" },
+    "x-davit": { secret_env: { POSTGRES_PASSWORD: "db_password" } },
   };
   const backup = {
     repository: repository(),
