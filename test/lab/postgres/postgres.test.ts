@@ -128,6 +128,19 @@ test("an update leaves the other members alone while the first cannot catch up",
   await expectNoLoss(writer, "bad update", PLANNED_MS);
 });
 
+test("the leader can hand over to a member that has just got a new address", async () => {
+  const first = (await database.stack.tasks("pg")).find(({ slot }) => slot === 1)?.node ?? "";
+  const second = database.hosts.find((host) => host !== first) ?? "";
+  // After these, the leader has called the first member at its old address.
+  for (const host of [second, first, second]) await database.leadFrom(host);
+  const before = await taskOn(first, "pg");
+  const update = "service update postgres_pg --env-add PATRONI_REPLICATION_USERNAME=nobody --timeout 15s";
+  await expect(database.davit(update)).rejects.toThrow("postgres_pg");
+  await database.davit("service rollback postgres_pg");
+  expect((await taskOn(first, "pg")).address).not.toBe(before.address);
+  await database.leadFrom(first);
+});
+
 test("when the host of the leader and of davit's primary dies, writes continue within 35 s", async () => {
   const { primary } = await database.cluster.untilSettled();
   await database.leadFrom(primary);
@@ -157,8 +170,11 @@ test("without etcd the leader keeps taking writes", async () => {
   await database.davit("stop etcd");
   // These take twice as long as the leader's lease.
   const count = writer.commits.length + 800;
-  await waitUntil("800 rows are written", WAIT_MS, () => writer.commits.length >= count);
-  await database.davit("start etcd");
+  try {
+    await waitUntil("800 rows are written", WAIT_MS, () => writer.commits.length >= count);
+  } finally {
+    await database.davit("start etcd");
+  }
   expect((await database.untilComplete()).leader).toBe(roles.leader);
   await expectNoLoss(writer, "no etcd", PLANNED_MS);
 });
