@@ -4,7 +4,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
-import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
+import { connect, type Connection, type Hop, type KeepAlive } from "../connection.ts";
 import { dialSocket } from "../dial.ts";
 import { openFrameStream } from "../frame-stream.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
@@ -87,6 +87,11 @@ export type JoinOutcome = HostData & {
  * How long to wait for the agent's first frame (the challenge). systemd has already reported the agent as ready.
  */
 const CHALLENGE_TIMEOUT_MS = 15_000;
+/**
+ * At a user's first login, sshd answers nothing until systemd has started that user's session. On a slow host, this
+ * competes with the agent's start, which has priority. This keep-alive allows two minutes.
+ */
+const FIRST_LOGIN_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, maxMissed: 23 };
 
 /** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
@@ -235,7 +240,7 @@ async function verifyAgentConnection(
   const connection = await connect([first ?? nodeHop, ...rest], {
     handshakeLimits: input.handshakeLimits,
     ...JOIN_TIMEOUTS,
-    keepAlive: TRANSFER_KEEP_ALIVE,
+    keepAlive: FIRST_LOGIN_KEEP_ALIVE,
   });
   try {
     const frame = await readFirstFrame(connection);
