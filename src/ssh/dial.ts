@@ -30,6 +30,9 @@ const sessionLimits = new WeakMap<Connection, Semaphore>();
  */
 const connectionsWithWorkingForwarding = new WeakSet<Connection>();
 
+/** With this message, ssh2 fails the open requests of a connection that has closed. */
+const CONNECTION_CLOSED = "No response from server";
+
 /** Opens the stream. Rejects with `ssh_failed`, or with `too_many` if all sessions for the fallback are in use. */
 export async function dialSocket(connection: Connection, path: string): Promise<Duplex> {
   try {
@@ -37,6 +40,7 @@ export async function dialSocket(connection: Connection, path: string): Promise<
     connectionsWithWorkingForwarding.add(connection);
     return channel;
   } catch (error) {
+    if (reasonOf(error) === CONNECTION_CLOSED) throw await connectionEndedError(connection);
     const name = DIAL_ARGUMENT_BY_SOCKET[path];
     if (name === undefined || connectionsWithWorkingForwarding.has(connection))
       throw socketUnreachableError(connection, path, reasonOf(error));
@@ -116,6 +120,12 @@ export function runUntilClosed(connection: Connection, argv: readonly string[]):
       channel.stderr.on("data", (chunk: Buffer) => void (stderr += chunk.toString()));
       channel.once("close", () => reject(new Error(stderr.trim() || "the session has ended")));
     }).catch(reject);
+  });
+}
+
+async function connectionEndedError({ target, closed }: Connection): Promise<DavitError> {
+  return new DavitError("ssh_failed", `the SSH connection to ${formatTarget(target)} ended: ${await closed}`, {
+    hint: "check that the host is up and not overloaded, then try again",
   });
 }
 

@@ -275,3 +275,12 @@ test("dialling a remote socket without a listener fails with a hint", async () =
   expect(failure.message).toContain("reach /nowhere/at/all.sock on root@127.0.0.1");
   expect(failure.hint).toContain("davit-agent");
 });
+
+test("a connection that ends during a dial is blamed, not the agent", async () => {
+  const connection = await open([hopTo(await startFakeHost({ authorized: [key.publicKey] }))]);
+  const dialling = dialSocket(connection, CONTROL_SOCKET);
+  connection.client.destroy();
+  const failure = await failureOf(dialling);
+  expect(failure.message).toMatch(/^the SSH connection to root@127\S+ ended: the host closed the connection$/);
+  expect(failure.hint).not.toContain("davit-agent");
+});
