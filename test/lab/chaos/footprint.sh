@@ -6,6 +6,7 @@ footprint() {
   started=$(cut -d ' ' -f 22 "/proc/$pid/stat") || return 0
   memory=$(awk '$1 == "RssAnon:" { print $2 }' "/proc/$pid/status")
   files=("/proc/$pid/fd/"*)
-  disk=$(du -skx "$folder/" | cut -f 1)
+  # Not -x: on overlayfs, files are on another device than their folders.
+  disk=$(du -sk "$folder/" | cut -f 1)
   echo "$unit $pid-$started $memory ${#files[@]} $disk"
 }
