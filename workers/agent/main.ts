@@ -40,6 +40,7 @@ import { readIpv6Addresses } from "./host/ipv6-addresses.ts";
 import { createPortOwnerLookup, readListenersOfProcess, readSocketCounters } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeInfoReader } from "./host/node-info.ts";
+import { hostPortsOfTasks } from "./host/task-ports.ts";
 import { applyPriorities } from "./host/priorities.ts";
 import { diskBytes, readBootId, readHostResources } from "./host/proc.ts";
 import type { HostResources } from "./host/resource-pressure.ts";
@@ -473,9 +474,7 @@ function poolLimits(cores: number): ConcurrencyLimits {
 }
 
 function publishedPorts(core: AgentCore, relay: Ipv6RelayController): ReadonlySet<string> {
-  const running = core.engineView.containers.filter((container) => container.state === "running");
-  const hostPorts = running.flatMap((container) => (container.labels["davit.ports"] ?? "").split(","));
-  return new Set([...hostPorts, ...relay.openPorts]);
+  return new Set([...hostPortsOfTasks(core.engineView.containers, core.runs.all), ...relay.openPorts]);
 }
 
 /** Notifies systemd's watchdog from a timer on the event loop, so that the notifications stop if the loop hangs. */

@@ -25,7 +25,7 @@ export class NodeInfoReader {
 
   /**
    * `staticInfo` does not change while the agent runs. `getDavitPorts` returns the host ports ("8080/tcp") of davit's
-   * running containers and of the IPv6 relay.
+   * containers and of the IPv6 relay.
    */
   constructor(
     engine: ContainerEngine,
