@@ -58,6 +58,23 @@ test("an edge node's answer is overdue 20 s after an update that it has not conf
   expect([await isOverdueAfter(60_000), await isOverdueAfter(10_000)]).toEqual([false, true]);
 });
 
+test("a node reports its facts whenever they differ from the last that the coordinator got, also in a handshake", async () => {
+  const { world, side, link } = await connected();
+  const reportsAfter = async ({ agent }: typeof link, protocol: number) => {
+    world.protocol = protocol;
+    world.core.sendNodeReport();
+    await world.clock.advance(1);
+    return agent.sent.flatMap((frame) => (frame.type === "node" ? [frame.node.protocol] : []));
+  };
+  expect(await reportsAfter(link, 3)).toEqual([3]);
+  expect(await reportsAfter(link, 3)).toEqual([3]);
+  world.protocol = 4;
+  const next = side.connect(world);
+  await next.opening;
+  expect(await reportsAfter(next.link, 4)).toEqual([]);
+  expect(await reportsAfter(next.link, 3)).toEqual([3]);
+});
+
 test("assignments whose sending was postponed go out before the next renewal of the lease, which names their version", async () => {
   const { world, side, link, session } = await connected();
   session.sendAssignments();

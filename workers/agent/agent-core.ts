@@ -278,7 +278,7 @@ export class AgentCore implements SharedSessionState {
         // and would wrongly tell the other agents that none of its tasks is ready.
         if (this.runs.all.size > 0) this.#publishReadiness();
       },
-      onChange: () => this.#sendNodeReport(),
+      onChange: () => this.sendNodeReport(),
     });
   }
 
@@ -290,7 +290,7 @@ export class AgentCore implements SharedSessionState {
       network: this.#network,
       unreachablePeers: () => this.#peers?.unreachablePeers ?? [],
       isShuttingDown: () => this.isShuttingDown,
-      onChange: () => this.#sendNodeReport(),
+      onChange: () => this.sendNodeReport(),
     });
   }
 
@@ -560,17 +560,18 @@ export class AgentCore implements SharedSessionState {
     const facts = this.#networkFacts();
     if (deepEqual(facts, this.#reportedNetworkFacts)) return;
     this.#reportedNetworkFacts = facts;
-    this.#sendNodeReport();
+    this.sendNodeReport();
   }
 
   #onWatchdogChanged(): void {
     this.#reconciler.wake();
-    this.#sendNodeReport();
+    this.sendNodeReport();
   }
 
-  #sendNodeReport(): void {
+  /** Reads the node's facts, and reports them if they have changed. */
+  sendNodeReport(): void {
     this.readNodeInfo()
-      .then((node) => this.sendFrame({ type: "node", node }))
+      .then((node) => this.#session?.reportNode(node))
       .catch((error: unknown) => this.log.error("cannot report the node's facts", { reason: reasonOf(error) }));
   }
 

@@ -1,7 +1,6 @@
 // Reports the node's metrics to the coordinator with every third heartbeat, in "metrics" frames. Every 30 s, the reporter
 // also reads the node info (Docker version, resources, ports in use), and sends the info if it has changed.
 
-import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { NodeInfoReader } from "./node-info.ts";
 import { cpuBusyFraction, type CpuTimes, cpuTimes, diskBytes, memoryUsedBytes } from "./proc.ts";
@@ -15,7 +14,6 @@ export class HostReporter {
   readonly #fallbackDir: string;
   #timer: ReturnType<typeof setInterval> | undefined;
   #lastCpuTimes: CpuTimes = cpuTimes();
-  #lastNodeInfoJson = "";
 
   /** The file system of `fallbackDir` is measured until Docker has reported its data directory. */
   constructor(core: AgentCore, nodeInfo: NodeInfoReader, fallbackDir: string) {
@@ -55,9 +53,6 @@ export class HostReporter {
   async #reportNodeInfo(): Promise<void> {
     if (!this.#core.isConnected) return;
     await this.#nodeInfo.refresh();
-    const node: Welcome["node"] = await this.#core.readNodeInfo();
-    const text = JSON.stringify(node);
-    if (text !== this.#lastNodeInfoJson) this.#core.sendFrame({ type: "node", node });
-    this.#lastNodeInfoJson = text;
+    this.#core.sendNodeReport();
   }
 }

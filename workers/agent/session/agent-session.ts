@@ -3,6 +3,7 @@
 // epoch numbers the starts of the coordinator. State that outlives a session (lease, epoch, assignments) is in
 // SharedSessionState. A newer session closes the older session.
 
+import { deepEqual } from "../../../src/core/model/canonical.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "../../../src/core/model/lease.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -16,6 +17,7 @@ import {
   type RefuseFrame,
   type RoutesFrame,
   type VoteRequest,
+  type Welcome,
 } from "../../../src/core/protocol/frames.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
 import { joinRoutesParts } from "../state/routes-parts.ts";
@@ -48,6 +50,7 @@ export class AgentSession implements OpenSession {
   #leaseMs = LEASE_MS;
   #nextHeartbeat: { readonly timer: Timer; readonly lastSentMs: number; readonly intervalMs: number } | undefined;
   #heartbeatCount = 0;
+  #reportedNode: Welcome["node"] | undefined;
   #batchTimer: Timer | undefined;
   /** When the last "taskStatus" frame was sent, in milliseconds since boot. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
@@ -98,6 +101,12 @@ export class AgentSession implements OpenSession {
     this.#batchTimer ??= this.#shared.clock.after(Math.max(0, STATUS_BATCH_MS - sinceFlushMs), () =>
       this.#flushTaskStatuses(),
     );
+  }
+
+  reportNode(node: Welcome["node"]): void {
+    if (!this.#isOpen || this.#isClosed || deepEqual(node, this.#reportedNode)) return;
+    this.#reportedNode = node;
+    this.#stream.send({ type: "node", node });
   }
 
   /** Sends a frame. Does nothing unless the session is open. */
@@ -243,6 +252,7 @@ export class AgentSession implements OpenSession {
     this.#epoch = handshake.epoch;
     this.#handshakeTimer.cancel();
     this.#isOpen = true;
+    this.#reportedNode = node;
     shared.onSessionOpened(this);
     const { assignments, routes } = shared;
     this.#stream.send({

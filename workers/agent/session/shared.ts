@@ -18,6 +18,8 @@ import type { LeaseStore } from "./lease-store.ts";
 export interface OpenSession {
   /** Reports changed and removed tasks. */
   reportTaskChanges(statuses: readonly TaskStatus[], removed: readonly string[]): void;
+  /** Sends the node's facts, unless they are the last ones that this session has sent. */
+  reportNode(node: Welcome["node"]): void;
   /**
    * Sends a report frame to the coordinator. "node" has the node's facts, "metrics" its metrics, and "applied" the
    * versions that it has applied.
@@ -25,7 +27,7 @@ export interface OpenSession {
   sendFrame(
     frame: Extract<
       AgentFrame,
-      { readonly type: "node" | "metrics" | "applied" | "activity" | "shuttingDown" | "keptImagesRequest" }
+      { readonly type: "metrics" | "applied" | "activity" | "shuttingDown" | "keptImagesRequest" }
     >,
   ): void;
   /**
