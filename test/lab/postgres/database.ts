@@ -86,7 +86,10 @@ export class Database {
   async leadFrom(host: string): Promise<void> {
     if ((await this.untilComplete()).leader === host) return;
     const name = (await this.statusOf(host))?.patroni.name;
-    await this.davit(`exec pg patronictl switchover --candidate ${name} --force`);
+    const output = await this.davit(`exec pg patronictl switchover --candidate ${name} --force`);
+    // patronictl exits with 0 also if the switchover is refused.
+    if (!output.includes("Successfully switched over"))
+      throw new Error(`${output}\n${await this.davit("logs pg --since 30s")}`);
     await waitUntil(`${host} leads`, WAIT_MS, async () => (await this.untilComplete()).leader === host);
   }
 }
