@@ -244,9 +244,12 @@ function isBeingPrepared({ active }: Slot): boolean {
   return hasPreparedTask && active.some(({ isCurrent }) => !isCurrent);
 }
 
-/** Whether the task has the current template and has failed. */
-function isFailedCurrentTask({ isCurrent, isResizing, hasFailed }: EvaluatedTask): boolean {
-  return isCurrent && !isResizing && hasFailed;
+/**
+ * Whether the task has the current template and has failed. Failures to create a prepared task's container no longer
+ * count once it exists, because the task cannot become healthy before its slot is updated.
+ */
+function isFailedCurrentTask(task: EvaluatedTask): boolean {
+  return task.isCurrent && !task.isResizing && task.hasFailed && !isReadyToStart(task);
 }
 
 /** Returns the active tasks of a slot or, if there are none, the last one that ended. */

@@ -150,6 +150,25 @@ describe("rollouts", () => {
     expect(nodesWith(world, 2)).toEqual(expect.arrayContaining(["shop1", "shop2"]));
   });
 
+  test("a node that is back gets the update, although it cannot create the new containers at first", () => {
+    const world = threeSites();
+    const deploy = (image: string) =>
+      world.deploy("web", { kind: "replicated", replicas: 3 }, constrained(["node.hostname == lab1"], image));
+    deploy("web:v1");
+    world.run(30_000);
+    silenceLab(world);
+    deploy("web:v2");
+    world.run(60_000);
+    expect(world.state.rollout.get("web")?.state).toBe("completed");
+    world.missing.add("web:v2");
+    world.reconnect(asId("lab1"));
+    world.run(10_000);
+    expect(nodesWith(world, 1)).toHaveLength(3);
+    world.missing.clear();
+    world.run(30_000, () => expect(world.running("web").length).toBeGreaterThanOrEqual(2));
+    expect(nodesWith(world, 2)).toHaveLength(3);
+  });
+
   test("a version whose nodes are all offline becomes stable only after it has run on one that is back", () => {
     const { world, update } = runningOn("node.hostname == lab1");
     world.lose(asId("lab1"));
