@@ -9,11 +9,15 @@ import { type State, versionKey } from "../../src/core/model/world.ts";
  * Returns the task on the same node that a prepared task replaces, unless it has ended. Until then the two share one
  * reservation.
  */
-export function predecessorOnSameNode(state: State, { isPrepareOnly, replaces, nodeId }: Task): Task | undefined {
-  const other = isPrepareOnly === true ? state.task.get(replaces ?? "") : undefined;
-  return other?.nodeId === nodeId && other !== undefined && !hasTerminated(state.taskStatus.get(other.id))
-    ? other
-    : undefined;
+export function predecessorOnSameNode(
+  state: State,
+  { isPrepareOnly, replaces, startsAfter = [], nodeId }: Task,
+): Task | undefined {
+  if (isPrepareOnly !== true) return undefined;
+  // If the replaced task was itself only prepared, the task waits for that one's predecessor too.
+  return [replaces ?? "", ...startsAfter]
+    .flatMap((id) => state.task.get(id) ?? [])
+    .find((other) => other.nodeId === nodeId && !hasTerminated(state.taskStatus.get(other.id)));
 }
 
 /** Returns the CPUs that a task reserves in addition to those of the task whose reservation it shares. */
