@@ -126,6 +126,10 @@ export class TrialChecks {
       goesOn || !(next.state === "trial" && service.isRollback && next.toVersion === service.version),
       () => `${service.name} goes back by a trial`,
     );
+    // A global service does not wait for an edge node that is offline, which the node's status does not show.
+    if (before?.healthySinceMs === undefined && next.healthySinceMs !== undefined)
+      for (const task of newTasksOf(state, next))
+        if (task.boundNodeId !== undefined && view.isLost(task)) this.#recordPeriod(task.boundNodeId, true, view.nowMs);
     if (before !== undefined && before.toVersion === next.toVersion)
       this.#checkPromotion(state, service, before, next, view);
     this.#checkProgressDeadline(state, service, before, next, view.nowMs);
