@@ -29,7 +29,7 @@ import { checkVoteToken } from "./witness.ts";
 
 /**
  * The minimum interval between "taskStatus" frames. The first change is sent immediately, and later ones are batched.
- * It is short, because "healthy" often follows "running" within milliseconds, and the next step of an update waits for it.
+ * It is short, because "healthy" often follows "running" within milliseconds, and an update waits for it.
  */
 export const STATUS_BATCH_MS = 10;
 /** In the main site, the connection is closed if the coordinator does not complete the handshake within this time. */

@@ -20,10 +20,7 @@ export interface OpenSession {
   reportTaskChanges(statuses: readonly TaskStatus[], removed: readonly string[]): void;
   /** Sends the node's facts, unless they are the last ones that this session has sent. */
   reportNode(node: Welcome["node"]): void;
-  /**
-   * Sends a report frame to the coordinator. "node" has the node's facts, "metrics" its metrics, and "applied" the
-   * versions that it has applied.
-   */
+  /** Sends a report frame to the coordinator. "applied" has the versions that the node has applied. */
   sendFrame(
     frame: Extract<
       AgentFrame,
