@@ -2,6 +2,7 @@
 // reads a heap snapshot, so it needs no list of things that may grow, and it sees private fields, timers, listeners and
 // waiting promises. It cannot see numbers in an array, nor memory outside the JavaScript heap.
 
+import { compareBy } from "../../../src/core/model/compare.ts";
 import { livingCollections } from "./collections.ts";
 
 export type Holding = { objects: number; bytes: number };
@@ -44,13 +45,16 @@ const marks: object[] = [];
 
 /**
  * Returns what is reachable from `root` or from a module, by owner, such as "ImagePruner.#recordedPulls". An object with
- * several owners counts for the nearest.
+ * several owners counts for the nearest. Names decide between equally near ones, because a snapshot's order is random,
+ * and an object that changes its owner looks like growth.
  */
 export function measureHeap(root: object): ReadonlyMap<string, Holding> {
   const nodes = readHeap(root);
   const holdings = new Map<string, Holding>();
+  for (const { edges } of nodes) edges.sort(compareBy(({ name = "", to }) => `${name} ${to.type}`));
   for (const type of [HeapRoot.name, "JSModuleEnvironment"]) {
     const queue = nodes.filter((node) => node.type === type && node.owner === undefined);
+    queue.sort(compareBy(({ edges }) => edges.flatMap(({ name }) => name ?? []).join()));
     for (const node of queue) node.owner = type;
     for (const node of queue)
       for (const { to, name } of node.edges) {
