@@ -15,6 +15,8 @@ const MEMORY_CAP_MIB = 1_024;
 /** Nodes count as silent after three seconds without a response. */
 const MAX_STALL_MS = 3_000;
 const POLL_INTERVAL_MS = 50;
+/** A command that refuses at once lives for about 40 ms. Its `maxRSS` is of no use: Linux counts the parent's in it. */
+const MEMORY_POLL_INTERVAL_MS = 5;
 /** How long the coordinator is watched after the last request, while its planner works. */
 const AFTERMATH_MS = 2_000;
 /** Linux reports processor time in hundredths of a second. */
@@ -234,7 +236,7 @@ function capMemory(pid: number, kill: () => void): { readonly stop: () => number
     } catch {
       // The process has ended.
     }
-  }, POLL_INTERVAL_MS);
+  }, MEMORY_POLL_INTERVAL_MS);
   return { stop: () => (clearInterval(timer), peakMib) };
 }
 
