@@ -40,6 +40,12 @@ async function powerOn(): Promise<void> {
   roles = await database.untilComplete();
 }
 
+/** With a wrong name for the replication user, the first new member runs but does not stream. */
+async function startBadUpdate(timeout: string): Promise<void> {
+  const update = `service update postgres_pg --env-add PATRONI_REPLICATION_USERNAME=nobody --timeout ${timeout}`;
+  await expect(database.davit(update)).rejects.toThrow("postgres_pg");
+}
+
 function write(host: string, target: "db" | "member" = "db"): Promise<Writer> {
   return new Writer(database, host, target).start();
 }
@@ -119,9 +125,7 @@ test("a new image replaces all members with pauses of at most 10 s", async () =>
 test("an update leaves the other members alone while the first cannot catch up", async () => {
   const writer = await write(roles.other);
   const before = await database.stack.tasks("pg");
-  // With a wrong name for the replication user, the new member runs but does not stream.
-  const update = "service update postgres_pg --env-add PATRONI_REPLICATION_USERNAME=nobody --timeout 60s";
-  await expect(database.davit(update)).rejects.toThrow("postgres_pg");
+  await startBadUpdate("60s");
   const kept = (await database.stack.tasks("pg")).filter(({ id }) => before.some((task) => task.id === id));
   expect(kept).toHaveLength(2);
   await database.davit("service rollback postgres_pg");
@@ -134,8 +138,7 @@ test("the leader can hand over to a member that has just got a new address", asy
   // After these, the leader has called the first member at its old address.
   for (const host of [second, first, second]) await database.leadFrom(host);
   const before = await taskOn(first, "pg");
-  const update = "service update postgres_pg --env-add PATRONI_REPLICATION_USERNAME=nobody --timeout 15s";
-  await expect(database.davit(update)).rejects.toThrow("postgres_pg");
+  await startBadUpdate("15s");
   await database.davit("service rollback postgres_pg");
   expect((await taskOn(first, "pg")).address).not.toBe(before.address);
   await database.leadFrom(first);
