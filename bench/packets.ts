@@ -18,6 +18,8 @@ const MIN_THROUGHPUT_RATIO = 0.9;
 const MAX_LATENCY_RATIO = 1.1;
 const MAX_APPLY_ALL_MS = 300;
 const MAX_APPLY_ONE_MS = 40;
+/** Client and server share this core. Waking another one takes longer than a request, and would hide the rules' cost. */
+const CORE = 0;
 
 const web = service(1, "web", [endpoint("10.210.1.10")], {
   ports: [{ published: 8_000, target: 8_080, protocol: "tcp" }],
@@ -43,16 +45,21 @@ export async function measurePackets(lab: Lab, runs: number): Promise<readonly R
     await hosts.startKeeping();
     await hosts.applyView([web, far, caller]);
     for (const each of [web, far, caller]) await hosts.run(each);
+    const pidOf = (host: string, name: string): Promise<string> =>
+      lab.on(host, `docker inspect -f '{{.State.Pid}}' ${name}-${host}`);
+    await lab.on("n1", `taskset -apc ${CORE} ${await pidOf("n1", "web")}`);
+    await lab.on("n2", `taskset -apc ${CORE} ${await pidOf("n2", "far")}`);
+    const inCaller = `nsenter --net --target ${await pidOf("n1", "caller")} `;
     const ways: readonly NetworkPath[] = [
       {
         what: "service address, same host",
-        from: "docker exec caller-n1 ",
+        from: inCaller,
         direct: ["10.210.1.10", 8_080],
         led: ["10.210.224.1", 8_080],
       },
       {
         what: "service address, other host",
-        from: "docker exec caller-n1 ",
+        from: inCaller,
         direct: ["10.210.2.10", 8_080],
         led: ["10.210.224.2", 8_080],
       },
@@ -68,6 +75,7 @@ export async function measurePackets(lab: Lab, runs: number): Promise<readonly R
 
 /** Alternates between the two addresses, so that background load affects both equally. */
 async function measurePath(lab: Lab, { what, from, direct, led }: NetworkPath, runs: number): Promise<readonly Row[]> {
+  const client = `taskset -c ${CORE} ${from}origin`;
   const pulled = { direct: [] as number[], led: [] as number[] };
   const asked = { direct: [] as number[], led: [] as number[] };
   for (let run = 0; run < runs * 2; run++) {
@@ -75,8 +83,8 @@ async function measurePath(lab: Lab, { what, from, direct, led }: NetworkPath, r
       ["direct", direct],
       ["led", led],
     ] as const) {
-      pulled[kind].push(Number(await lab.on("n1", `${from}origin pull ${address} ${port} ${DOWNLOAD_SECONDS}`)));
-      asked[kind].push(Number(await lab.on("n1", `${from}origin ask ${address} ${port} ${REQUESTS}`)));
+      pulled[kind].push(Number(await lab.on("n1", `${client} pull ${address} ${port} ${DOWNLOAD_SECONDS}`)));
+      asked[kind].push(Number(await lab.on("n1", `${client} ask ${address} ${port} ${REQUESTS}`)));
     }
   }
   const throughput = median(pulled.led) / median(pulled.direct);
