@@ -236,13 +236,14 @@ function swarmOn({ lab, nodes }: Cluster, image: (tag: Tag) => string): Orchestr
   };
 }
 
-/** davit's join has turned it on, and Docker refuses to be in a swarm with it. */
+/** davit's join turns it on, except that of 0.2.0. Docker refuses to be in a swarm with it. */
 async function turnOffLiveRestore(lab: Lab, node: string): Promise<void> {
+  const isOff = async (): Promise<boolean> =>
+    (await lab.on(node, "docker info --format '{{.LiveRestoreEnabled}}'")) === "false";
+  if (await isOff()) return;
   await lab.on(node, `sed -i 's/"live-restore": true/"live-restore": false/' /etc/docker/daemon.json`);
   await lab.on(node, "systemctl reload docker");
-  await waitUntil(`live-restore is off on ${node}`, WAIT_TIMEOUT_MS, async () => {
-    return (await lab.on(node, "docker info --format '{{.LiveRestoreEnabled}}'")) === "false";
-  });
+  await waitUntil(`live-restore is off on ${node}`, WAIT_TIMEOUT_MS, isOff);
 }
 
 async function joinAll(lab: Lab, workers: readonly string[], token: string, manager: string): Promise<void> {
