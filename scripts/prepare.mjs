@@ -6,6 +6,7 @@ import { cpSync, existsSync, lstatSync, realpathSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { installPackages } from "./install-packages.mjs";
 import { placeBun } from "./place-bun.mjs";
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -27,18 +28,10 @@ function replaceLink() {
   cpSync(join(ROOT, "bin"), join(place, "bin"), { recursive: true });
 }
 
-/** True if there were none. */
-function installPackages() {
+/** Returns true if there were no packages. */
+function installIfMissing() {
   if (existsSync(join(ROOT, "node_modules"))) return false;
-  // not what the outer npm was told: to install globally, or to leave packages out
-  const own = Object.fromEntries(
-    Object.entries(env).filter(
-      ([name]) => !/^_PACOTE_|^npm_(package|lifecycle)_|^npm_config_(global|location|omit|include)$/.test(name),
-    ),
-  );
-  const verb = existsSync(join(ROOT, "package-lock.json")) ? ["ci"] : ["install", "--no-package-lock"];
-  const argv = [...verb, "--prefix", ROOT, "--ignore-scripts", "--include=dev", "--no-audit", "--no-fund"];
-  spawnSync("npm", [...argv, "--loglevel=error"], { cwd: ROOT, env: own, stdio: ["ignore", 2, 2] });
+  installPackages(ROOT);
   return true;
 }
 
@@ -55,7 +48,7 @@ function build() {
 
 /** At the first start: what it is built with takes more room than davit itself. */
 function buildOnce() {
-  const isNew = installPackages();
+  const isNew = installIfMissing();
   try {
     return build();
   } finally {
@@ -68,7 +61,7 @@ function prepare() {
   // npm names the folder that it packs, and nothing when it only installs the packages of a clone
   if (env.npm_package_resolved === undefined) return undefined;
   if (isTemporary) replaceLink();
-  installPackages();
+  installIfMissing();
   return build();
 }
 

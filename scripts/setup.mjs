@@ -21,6 +21,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
+import { installPackages } from "./install-packages.mjs";
 import { placeBun } from "./place-bun.mjs";
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -101,7 +102,7 @@ function setUpPackages() {
   const stamp = join(ROOT, "node_modules", ".davit-lockfile");
   if (!existsSync(stamp) || readFileSync(stamp, "utf8") !== wanted) {
     say("installing the packages of package-lock.json");
-    run("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"]);
+    if (!installPackages(ROOT)) fail("npm ci could not install the packages: correct its error above, and try again");
     writeFileSync(stamp, wanted);
   }
   if (placeBun(ROOT) === undefined) fail("Bun's binary could not be placed: run npm ci");

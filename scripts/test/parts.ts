@@ -65,6 +65,7 @@ export const PARTS: readonly Part[] = [
     "test/compose/hostile.*",
     "test/{compose,kubernetes}/properties.*",
     "test/function/**",
+    "test/packages/install-packages.*",
   ),
   {
     ...unit(

@@ -2,6 +2,8 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
+import { installPackages } from "../../scripts/install-packages.mjs";
+import { placeBun } from "../../scripts/place-bun.mjs";
 import { runOrThrow, runCommand } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -27,8 +29,9 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
   try {
     await runOrThrow(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
     if (canReuseNodeModules(source)) symlinkSync(join(ROOT, "node_modules"), join(source, "node_modules"));
-    else await runOrThrow(["npm", "ci", "--no-audit", "--no-fund"], { cwd: source, timeoutMs: 600_000 });
-    const bun = join(source, "node_modules", ".bin", "bun");
+    else installPackages(source);
+    const bun = placeBun(source);
+    if (bun === undefined) throw new Error(`npm could not install the packages of ${version}; its error is above`);
     const build = ["scripts/build.ts", "--target", "linux-x64", "--out", join(source, "out")] as const;
     await runOrThrow([bun, ...build], { cwd: source, timeoutMs: 600_000 });
     renameSync(join(source, "out", "davit-linux-x64"), binary);

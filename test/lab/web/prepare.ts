@@ -16,6 +16,8 @@ const EDITED_PAGES = { next: "app/page.js", sveltekit: "src/routes/+page.svelte"
 const ENV = {
   PATH: `${join(TOOLS, "bin")}:${process.env["PATH"]}`,
   NODE_ENV: undefined,
+  // `npm run` sets this from the user's settings, and `npm ci` refuses it.
+  npm_config_allow_scripts: undefined,
   NEXT_TELEMETRY_DISABLED: "1",
   NUXT_TELEMETRY_DISABLED: "1",
   ASTRO_TELEMETRY_DISABLED: "1",
