@@ -1,4 +1,4 @@
-// Runs the simulator with seeds 41 to 200: random clusters under many faults, which must then reach a steady state.
+// Runs the simulator with seeds 13 to 200: random clusters under many faults, which must then reach a steady state.
 
 import { describe, expect, test } from "vitest";
 import { seedBlocks, violationsOf } from "../seeds.ts";
