@@ -37,12 +37,11 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a terminated task stays in the routes",
-    invariant: "S14",
     in: "wasReady",
     find: 'return status?.state === "running" && status.healthy === true;',
     replace: "return status !== undefined;",
-    faults: ["container dies", "engine away for long"],
-    services: "rollback",
+    // In a cluster, the health report of the task's node removes the route too, which hides this bug.
+    test: { file: "test/core/routes/service-routes.test.ts", title: "while the task is running and healthy" },
   },
   {
     name: "a peer's health report restores a deregistered endpoint",
