@@ -191,6 +191,7 @@ export class MoveChecks extends BaseObserver {
     for (const one of state.task.values()) if (one.nodeId !== undefined) this.#begun.add(one.serviceId);
     // The service has started before, although its tasks may since have been removed with their node.
     if (this.#begun.has(service.id)) return;
+    this.#begun.add(service.id);
     for (const { service: name, condition, required } of specOf(state, service.id, service.version)?.dependsOn ?? []) {
       const other = [...state.service.values()].find((one) => one.name === name);
       if (other === undefined || !required || condition !== "service_healthy") continue;
