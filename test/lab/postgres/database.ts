@@ -18,7 +18,7 @@ type Status = {
   readonly role: string;
   readonly replication_state?: string;
   readonly quorum_standby?: boolean;
-  readonly replication?: readonly { readonly application_name: string; readonly sync_state: string }[];
+  readonly replication?: readonly { readonly sync_state: string }[];
   readonly patroni: { readonly name: string };
 };
 /** The members' hosts. */
@@ -80,23 +80,22 @@ export class Database {
       return !Object.values(roles).includes("");
     });
     for (const service of ["etcd", "pg"]) await this.stack.untilHealthy(service, 3, this.hosts);
+    await waitUntil("both replicas are in the quorum", WAIT_MS, () => this.#hasFullQuorum(roles.leader));
     return roles;
   }
 
   /** Asks the leader and etcd, because a member's own status can be out of date after a switchover. */
-  async #isInQuorum(name: string | undefined, leader: string): Promise<boolean> {
+  async #hasFullQuorum(leader: string): Promise<boolean> {
     const replicas = (await this.statusOf(leader))?.replication ?? [];
-    if (replicas.find((replica) => replica.application_name === name)?.sync_state !== "quorum") return false;
+    if (replicas.filter((replica) => replica.sync_state === "quorum").length < 2) return false;
     const members = JSON.parse(await this.davit("exec pg patronictl list --format json")) as Record<string, unknown>[];
-    return members.some((member) => member["Member"] === name && member["Role"] === "Quorum Standby");
+    return members.filter((member) => member["Role"] === "Quorum Standby").length >= 2;
   }
 
   /** Moves the leader to this host. */
   async leadFrom(host: string): Promise<void> {
-    const { leader } = await this.untilComplete();
-    if (leader === host) return;
+    if ((await this.untilComplete()).leader === host) return;
     const name = (await this.statusOf(host))?.patroni.name;
-    await waitUntil(`${name} is in the quorum`, WAIT_MS, () => this.#isInQuorum(name, leader));
     const output = await this.davit(`exec pg patronictl switchover --candidate ${name} --force`);
     // patronictl exits with 0 also if the switchover is refused.
     if (!output.includes("Successfully switched over"))
