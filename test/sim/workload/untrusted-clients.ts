@@ -3,6 +3,7 @@
 
 import type { AgentFrame, CoordinatorFrame, OpenFrame } from "../../../src/core/protocol/frames.ts";
 import type { Epoch } from "../../../src/core/model/lease.ts";
+import { reconnectDelayMs } from "../../../src/ssh/reconnect.ts";
 import type { AgentStream } from "../../../workers/agent/session/shared.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
@@ -16,6 +17,7 @@ const ANSWER_MS = 5;
 /** The interval for checking whether every node has accepted a newer epoch. The stale coordinator starts only then. */
 const POLL_INTERVAL_MS = 2_000;
 const MAX_POLLS = 60;
+const LONGEST_RECONNECT_DELAY_MS = reconnectDelayMs(Infinity, 1);
 
 export class UntrustedClients extends BaseObserver {
   readonly #findings: ViolationRecorder;
@@ -110,10 +112,13 @@ export class UntrustedClients extends BaseObserver {
   /** After the faults, checks that every stale coordinator has exited because most nodes refused it. */
   checkStaleCoordinators(): void {
     for (const old of this.#cluster.oldMachines) {
+      // A node that was unreachable until the faults ended can refuse only the next attempt to connect.
+      const hasExited = (): boolean => old.refused !== undefined;
+      if (!hasExited()) this.#cluster.run(LONGEST_RECONNECT_DELAY_MS, hasExited);
       this.#findings.check(
         "S2 stale coordinator",
         // A node that lost its files cannot know about a newer epoch.
-        old.refused !== undefined ||
+        hasExited() ||
           this.#findings.exempts(
             "S2 files lost",
             this.#cluster.nodes.every((host) => host.hasLostFiles || host.plan.site !== undefined),
