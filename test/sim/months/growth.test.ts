@@ -40,6 +40,13 @@ test("growth below a known bound is reported with that bound, and growth above i
   expect(above?.faults).toEqual([expect.stringContaining("27000 by day 90, above the bound of 20500")]);
 });
 
+test("the write-ahead log may pass its checkpoint size by one commit, but may not keep growing", () => {
+  const faultsOf = (sizeOn: (day: number) => number) =>
+    judgeGrowth(samplesOf("bytes in the coordinator's davit.db-wal", sizeOn)).faults;
+  expect(faultsOf((day) => (day < 70 ? 4_247_752 : 4_272_472))).toEqual([]);
+  expect(faultsOf((day) => day * 100_000)).toEqual([expect.stringContaining("above the bound")]);
+});
+
 test("a run that ended early cannot be judged", () => {
   expect(() => judgeGrowth(samplesOf("images", () => 1).slice(0, 70))).toThrow("too few samples");
 });

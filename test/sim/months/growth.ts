@@ -23,11 +23,15 @@ const HISTORY_ROW_BYTES = 500;
 const SIGNING_KEYS = Math.ceil(KEY_RETENTION_MS / KEY_LIFETIME_MS) + 1;
 const HISTORY = `the history keeps at most ${HISTORY_ROWS} events, and as many changes`;
 const KEYS = `a signing key is kept for ${KEY_RETENTION_MS / 86_400_000} days after its use, so there are at most ${SIGNING_KEYS}`;
+/** The log's file keeps its largest size: 1,000 pages with their headers, and the commit that passed that number. */
+const WAL_BYTES = 1_250 * (4_096 + 24);
+const WAL = "SQLite begins the write-ahead log again after 1,000 pages";
 
 const BOUNDS: readonly Bound[] = [
   { names: /^rows in table (event|audit)$/, atMost: HISTORY_ROWS, reason: HISTORY },
   { names: /^bytes in table (event|audit)$/, atMost: HISTORY_ROWS * HISTORY_ROW_BYTES, reason: HISTORY },
   { names: /^bytes in the coordinator's davit\.db$/, atMost: 2 * HISTORY_ROWS * HISTORY_ROW_BYTES, reason: HISTORY },
+  { names: /^bytes in the coordinator's davit\.db-wal$/, atMost: WAL_BYTES, reason: WAL },
   { names: /^rows in table issuer_key$/, atMost: SIGNING_KEYS, reason: KEYS },
   { names: /^bytes in (table issuer_key|the agents' issuer.*)$/, atMost: SIGNING_KEYS * 300, reason: KEYS },
 ];
