@@ -29,9 +29,10 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
   try {
     await runOrThrow(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
     if (canReuseNodeModules(source)) symlinkSync(join(ROOT, "node_modules"), join(source, "node_modules"));
-    else installPackages(source);
+    else if (!installPackages(source))
+      throw new Error(`npm could not install the packages of ${version}; its error is above`);
     const bun = placeBun(source);
-    if (bun === undefined) throw new Error(`npm could not install the packages of ${version}; its error is above`);
+    if (bun === undefined) throw new Error(`the packages of ${version} contain no Bun for this machine`);
     const build = ["scripts/build.ts", "--target", "linux-x64", "--out", join(source, "out")] as const;
     await runOrThrow([bun, ...build], { cwd: source, timeoutMs: 600_000 });
     renameSync(join(source, "out", "davit-linux-x64"), binary);
