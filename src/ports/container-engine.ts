@@ -72,6 +72,8 @@ export type ContainerRequest = {
   readonly task: TaskAssignment;
   /** The engine network to join with the task's address. Not used if the task has the host's network or no network. */
   readonly network: string;
+  /** The address of the node's resolver in that network. */
+  readonly nameServer?: string;
   /** For a sidecar: the container whose network it uses. */
   readonly main?: { readonly containerId: string; readonly task: TaskAssignment };
 };

@@ -123,3 +123,14 @@ describe("a container's resolv.conf", () => {
     );
   });
 });
+
+test.each([
+  ["the node's resolver", {}, ["10.210.1.1"]],
+  ["the node's resolver before the service's own", { runtime: { dns: ["192.0.2.1"] } }, ["10.210.1.1", "192.0.2.1"]],
+  ["no resolver if the task uses the host's network", { networkMode: "host" }, undefined],
+] as const)("for a new container, Docker is given %s", async (_title, changes, servers) => {
+  const world = await new AgentWorld().start();
+  await world.assign(taskAssignmentOf(1, { container: { ...taskAssignmentOf(1).container, ...changes } }));
+  const request = world.engine.running[0]?.request ?? expect.fail("the task does not run");
+  expect((renderCreateBody(request, {})["HostConfig"] as { Dns?: string[] }).Dns).toEqual(servers);
+});

@@ -298,6 +298,30 @@ describe("DNS", () => {
     }
   });
 
+  test("a container's first query to 127.0.0.11 resolves its own stack's names, and not those of other stacks", async () => {
+    const early = new LabStack(cluster, "early");
+    const ask = (name: string) => `nslookup -type=a ${name} 127.0.0.11 >/tmp/${name} 2>&1`;
+    await early.mustDeploy({
+      first: {
+        image: early.image("v1"),
+        entrypoint: ["sh", "-c", `${ask("first")}; ${ask("web")}; touch /tmp/done; sleep 999`],
+        healthcheck: { test: "test -e /tmp/done", interval: "1s", start_period: "30s" },
+        stop_grace_period: "0s",
+        deploy: { mode: "global" },
+      },
+    });
+    try {
+      for (const node of ["n1", "n3"]) {
+        const answerTo = (name: string) =>
+          lab.on(node, `docker exec $(docker ps -qf label=davit.stack=early) cat /tmp/${name}`);
+        expect(await answerTo("first"), node).toMatch(/Name:\s+first\nAddress: 10\./);
+        expect(await answerTo("web"), node).toContain("NXDOMAIN");
+      }
+    } finally {
+      await early.remove();
+    }
+  });
+
   test("service names still resolve through another node's DNS server while the local agent is killed and restarted", async () => {
     const script = "for i in 1 2 3 4 5 6 7 8; do nslookup web >/dev/null || echo lost; sleep 0.3; done";
     const asked = inside("n1", "web", "sh", "-c", script);

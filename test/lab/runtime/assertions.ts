@@ -28,8 +28,14 @@ export const ASSERTIONS: readonly Assertion[] = [
   { keys: "working_dir", service: "box", probe: "pwd", expected: "/tmp" },
   { keys: "labels", service: "box", probe: '{{index .Config.Labels "tier"}}', inspect: true, expected: "front" },
   { keys: "extra_hosts", service: "box", probe: "grep db /etc/hosts", expected: /^10\.9\.9\.9\s+db$/ },
-  // resolv.conf lists Docker's embedded resolver, which forwards to these servers
-  { keys: "dns", service: "box", probe: "{{json .HostConfig.Dns}}", inspect: true, expected: '["10.9.9.53"]' },
+  // the node's resolver comes first
+  {
+    keys: "dns",
+    service: "box",
+    probe: "{{json .HostConfig.Dns}}",
+    inspect: true,
+    expected: /^\["[\d.]+\.1","10\.9\.9\.53"]$/,
+  },
   { keys: "dns_search", service: "box", probe: "grep search /etc/resolv.conf", expected: "search lab.test" },
   { keys: "dns_opt", service: "box", probe: "grep options /etc/resolv.conf", expected: /^options .*\bndots:3$/ },
   // bit 12 is NET_ADMIN, bit 13 NET_RAW

@@ -79,6 +79,7 @@ function hostConfig(request: ContainerRequest, hostPaths: HostPathsByTarget): Re
       container.networkMode === "service"
         ? `container:${request.main?.containerId ?? ""}`
         : (container.networkMode ?? network),
+    Dns: nameServersOf(request),
     RestartPolicy: { Name: "no" },
     PortBindings: portBindings(task),
     // Docker creates a missing source path, and sets SELinux labels, only for binds in the older `Binds` form.
@@ -101,6 +102,15 @@ function hostConfig(request: ContainerRequest, hostPaths: HostPathsByTarget): Re
     MemoryReservation: positiveOrUndefined(resources.reservations.memoryBytes),
     PidsLimit: positiveOrUndefined(resources.limits.pids),
   });
+}
+
+/**
+ * Docker's resolver at 127.0.0.11 forwards to these servers, from the container's address. It answers until the agent
+ * has redirected that address, which is possible only after the container has started.
+ */
+function nameServersOf({ task: { container }, nameServer }: ContainerRequest): readonly string[] | undefined {
+  const { dns } = container.runtime;
+  return container.networkMode === undefined && nameServer !== undefined ? [nameServer, ...(dns ?? [])] : dns;
 }
 
 /**

@@ -63,7 +63,6 @@ export function runtimeConfig(runtime: RuntimeOptions): Fields {
     Ulimits: runtime.ulimits?.map((limit) => ({ Name: limit.name, Soft: limit.soft, Hard: limit.hard })),
     ShmSize: runtime.shmSizeBytes,
     ExtraHosts: runtime.extraHosts,
-    Dns: runtime.dns,
     DnsSearch: runtime.dnsSearch,
     DnsOptions: runtime.dnsOptions,
     PidMode: runtime.pidMode,

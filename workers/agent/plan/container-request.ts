@@ -3,6 +3,7 @@
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
+import { gatewayOf } from "../network/network-view.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
 import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";
@@ -35,6 +36,7 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
     },
     task: assignment,
     network: BRIDGE,
+    ...(input.node && { nameServer: gatewayOf(input.node.subnet) }),
     ...(main && { main: { containerId: main.container.id, task: main.task } }),
   };
 }

@@ -1,6 +1,6 @@
 // Renders nftables rules that redirect queries for Docker's embedded resolver (127.0.0.11) to the node's resolver. Some
-// programs are configured to use that address, such as nginx with `resolver 127.0.0.11`. Docker's resolver cannot
-// resolve davit's service names, and it exposes all containers on the bridge, including those of other stacks.
+// programs are configured to use that address, such as nginx with `resolver 127.0.0.11`. Docker's resolver forwards
+// only the names that it does not know, and it knows all containers on the bridge, including those of other stacks.
 // Pure.
 
 /**
