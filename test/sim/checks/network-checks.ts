@@ -37,6 +37,7 @@ export class NetworkChecks extends BaseObserver {
   #polledMs = 0;
   /** Rules for dead tasks that the node is able to remove, keyed by node and task. */
   readonly #staleRules = new Map<string, StaleRule>();
+  readonly #agentStarts = new Map<Host, { readonly lifetime: Host["agentLife"]; readonly atMs: number }>();
 
   constructor(findings: ViolationRecorder, cluster: Cluster) {
     super();
@@ -93,6 +94,9 @@ export class NetworkChecks extends BaseObserver {
     const { nowMs } = this.#cluster.simulation;
     if (nowMs - this.#polledMs < POLL_INTERVAL_MS) return;
     this.#polledMs = nowMs;
+    for (const host of this.#members())
+      if (this.#agentStarts.get(host)?.lifetime !== host.agentLife)
+        this.#agentStarts.set(host, { lifetime: host.agentLife, atMs: nowMs });
     const left = new Set<string>();
     const runs = new Set(
       this.#cluster.nodes.flatMap(({ engine }) =>
@@ -120,11 +124,17 @@ export class NetworkChecks extends BaseObserver {
         this.#staleRules.set(key, { sinceMs, lifetime: host.agentLife, ownersLife: owner.agentLife, watchers });
         this.#findings.check(
           "S14 route to a dead task",
-          nowMs - sinceMs <= withinMs,
+          nowMs - sinceMs <= withinMs || this.#hasJustStarted(host),
           () => `${host.name} still routes to a task of ${name} that ended long ago`,
         );
       }
     for (const key of this.#staleRules.keys()) if (!left.has(key)) this.#staleRules.delete(key);
+  }
+
+  /** A peer may still wait for the previous agent's handshake. The new agent then finds that peer silent, and probes. */
+  #hasJustStarted(host: Host): boolean {
+    const { nowMs, peerIntervalMs } = this.#cluster.simulation;
+    return nowMs - (this.#agentStarts.get(host)?.atMs ?? 0) <= SILENT_INTERVALS * peerIntervalMs;
   }
 
   #ownerOf(address: string): Host | undefined {
