@@ -230,12 +230,14 @@ function checkOrphans(state: State, host: Host): readonly UnmetCondition[] {
     }));
 }
 
-/** Each running container must have the limits of its task's version, unless the rollout is paused. */
+/** Each running container must have the limits of its task's version, unless the rollout cannot go on. */
 function checkLimits(state: State, host: Host): readonly UnmetCondition[] {
   return host.engine.running.flatMap((container) => {
     const task = state.task.get(container.labels["davit.task"] ?? "");
     const rollout = task === undefined ? undefined : state.rollout.get(task.serviceId);
     if (task === undefined || rollout === undefined || isPaused(rollout)) return [];
+    const needsReplacement = state.taskStatus.get(task.id)?.unresizedTo === task.specVersion;
+    if (needsReplacement && hasWaitingTask(state, task.serviceId)) return [];
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const has = JSON.stringify(container.request?.task.resources.limits);
     if (has === JSON.stringify(version?.spec.template.resources.limits)) return [];
@@ -243,6 +245,12 @@ function checkLimits(state: State, host: Host): readonly UnmetCondition[] {
       { invariant: "L2", sentence: `${container.name} has limits ${has}, not those of version ${task.specVersion}` },
     ];
   });
+}
+
+function hasWaitingTask({ task }: State, serviceId: string): boolean {
+  return task
+    .values()
+    .some((one) => one.serviceId === serviceId && one.desired === "running" && one.nodeId === undefined);
 }
 
 // --- L5
