@@ -138,6 +138,7 @@ export class AtMostOneChecks extends BaseObserver {
       host.core !== undefined &&
       host.core.assignments.version !== undefined &&
       host.engine.daemon.isAlive &&
+      host.engine.trouble.hangs < 1 &&
       Math.max(host.disturbedMs, host.frozenMs, host.engine.troubledMs, container.startedMs ?? 0) + RECOVERY_MS <
         sinceMs;
     this.#findings.check(
