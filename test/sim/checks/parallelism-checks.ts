@@ -60,7 +60,10 @@ export class ParallelismChecks {
   /** Only the slots that the rollout updates count. Where the new task has failed, only a healthy old one is at risk. */
   #mayReplaceAll(state: MutableState, service: Service): boolean {
     const isHealthy = (task: Task): boolean => this.#queries.isHealthy(state, task);
-    const isFailedNewTask = (task: Task): boolean => !isOldTask(state, service, task) && hasFailed(state, task);
+    const isPrepared = (task: Task): boolean =>
+      task.isPrepareOnly === true && state.taskStatus.get(task.id)?.state === "ready";
+    const isFailedNewTask = (task: Task): boolean =>
+      !isOldTask(state, service, task) && hasFailed(state, task) && !isPrepared(task);
     const tasks = this.#queries
       .slotsOf(state, service)
       .flatMap(({ live }) => (live.some(isFailedNewTask) ? live.filter(isHealthy) : live));
