@@ -124,7 +124,7 @@ export class NetworkChecks extends BaseObserver {
         this.#staleRules.set(key, { sinceMs, lifetime: host.agentLife, ownersLife: owner.agentLife, watchers });
         this.#findings.check(
           "S14 route to a dead task",
-          nowMs - sinceMs <= withinMs || this.#hasJustStarted(host),
+          nowMs - sinceMs <= withinMs || this.#findings.exempts("S14 agent just started", this.#hasJustStarted(host)),
           () => `${host.name} still routes to a task of ${name} that ended long ago`,
         );
       }

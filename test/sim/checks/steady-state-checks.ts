@@ -55,7 +55,7 @@ export function unmetConditions(cluster: Cluster, findings: ViolationRecorder): 
     ...staleRuleMessages(hosts).map((sentence) => ({ invariant: "S14", sentence })),
     ...checkPlanIsEmpty(cluster),
     ...checkHistoryLimits(cluster),
-    ...hosts.flatMap((host) => checkLimits(state, host)),
+    ...hosts.flatMap((host) => checkLimits(state, host, findings)),
   ];
 }
 
@@ -94,7 +94,7 @@ function checkService({ state }: Cluster, service: Service, hosts: readonly Host
     return [
       { invariant: "L2", sentence: `the rollout of ${service.name} to version ${service.version} has not begun` },
     ];
-  const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id && task.desired === "running");
+  const tasks = tasksToRun(state, service.id);
   const waiting = tasks.filter((task) => task.nodeId === undefined);
   if (waiting.some(({ waitsFor }) => waitsFor === "service"))
     return hasUnhealthyDependency(state, hosts, service)
@@ -231,13 +231,14 @@ function checkOrphans(state: State, host: Host): readonly UnmetCondition[] {
 }
 
 /** Each running container must have the limits of its task's version, unless the rollout cannot go on. */
-function checkLimits(state: State, host: Host): readonly UnmetCondition[] {
+function checkLimits(state: State, host: Host, findings: ViolationRecorder): readonly UnmetCondition[] {
   return host.engine.running.flatMap((container) => {
     const task = state.task.get(container.labels["davit.task"] ?? "");
     const rollout = task === undefined ? undefined : state.rollout.get(task.serviceId);
     if (task === undefined || rollout === undefined || isPaused(rollout)) return [];
     const needsReplacement = state.taskStatus.get(task.id)?.unresizedTo === task.specVersion;
-    if (needsReplacement && hasWaitingTask(state, task.serviceId)) return [];
+    const isBlocked = needsReplacement && tasksToRun(state, task.serviceId).some(({ nodeId }) => nodeId === undefined);
+    if (findings.exempts("L2 replacement blocked", isBlocked)) return [];
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const has = JSON.stringify(container.request?.task.resources.limits);
     if (has === JSON.stringify(version?.spec.template.resources.limits)) return [];
@@ -247,10 +248,8 @@ function checkLimits(state: State, host: Host): readonly UnmetCondition[] {
   });
 }
 
-function hasWaitingTask({ task }: State, serviceId: string): boolean {
-  return task
-    .values()
-    .some((one) => one.serviceId === serviceId && one.desired === "running" && one.nodeId === undefined);
+function tasksToRun(state: State, serviceId: string): readonly Task[] {
+  return [...state.task.values()].filter((task) => task.serviceId === serviceId && task.desired === "running");
 }
 
 // --- L5
