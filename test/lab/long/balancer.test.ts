@@ -120,11 +120,13 @@ test("changes of deny, users and rate_limit in quick succession each work when t
       [{ rate_limit: { requests: 1, per: "1h" } }, "429"],
     ] as const) {
       const startMs = performance.now();
-      await deploy(options);
+      await deploy({ ...options, http: "serve" });
       process.stdout.write(
         `${Object.keys(options).join()} deployed in ${Math.round(performance.now() - startMs)} ms\n`,
       );
-      expect((await curl(BALANCER, "-dx", "http://guarded.test/[1-3]")).slice(-3)).toBe(status);
+      // Each node counts requests by itself, and the balancer may choose either.
+      for (const node of NODES) expect((await curl(node, "-dx", "http://guarded.test/[1-2]")).slice(-3)).toBe(status);
+      expect((await curl(BALANCER, "-dx", "http://guarded.test/")).slice(-3)).toBe(status);
     }
   });
 });
