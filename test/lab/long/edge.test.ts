@@ -109,17 +109,18 @@ test("a device that reboots while it is cut off serves again, and its image and 
     `cp ${AGENT_BINARY} /root/old && dd if=/dev/zero of=/root/old bs=${PIECE_BYTES} seek=40 count=4 conv=notrunc && mv /root/old ${AGENT_BINARY}`,
   );
   await stack.deploy({ till: inSite("shop"), scale: inSite("barn"), big: inSite("shop", "big:1") }, ["--detach"]);
-  expect(await coordinator.must(["upgrade", "--yes"])).toContain("all other nodes run this version");
   const upgradeText = async () => (await nodeView(cluster, "e2")).edge?.upgrade?.message ?? "done";
   const stagedBytes = async () => Number(await lab.on("e1", "cat /var/lib/davit/staged-images/*.part | wc -c"));
   const cutWhen = async (site: string, check: () => Promise<boolean>): Promise<void> => {
     await waitUntil(`a transfer to ${site} is under way`, WAIT_MS, check);
     await lab.cut(site, "all");
   };
-  await Promise.all([
+  const [upgradeOutput] = await Promise.all([
+    coordinator.must(["upgrade", "--yes"]),
     cutWhen("shop", async () => (await stagedBytes()) > PIECE_BYTES),
     cutWhen("barn", async () => (await upgradeText()).includes("2 of 4 changed pieces")),
   ]);
+  expect(upgradeOutput).toContain("all other nodes run this version");
   await restartCoordinator();
   await lab.reboot("e1");
   await untilCalled(lab, "e1", "s_till", "till:8080", WAIT_MS);
