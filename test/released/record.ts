@@ -139,10 +139,10 @@ async function addStandby(coordinator: InstalledCoordinator, program: string): P
   await waitUntil("the primary continues alone", 60_000, async () => (await coordinator.view())?.isPaired === false);
 }
 
-/** Pushes `app:1`, which a service runs, and `notes:1`, which is small enough to be recorded with its layer. */
+/** Pushes `app:1`, which a service runs and has a VOLUME, and `notes:1`, which is small enough to be recorded whole. */
 async function pushImages(coordinator: CoordinatorProcess): Promise<void> {
   const web = `${lab.registry}/web:v1`;
-  await lab.on("n1", `docker pull -q ${web} && docker tag ${web} app:1`);
+  await lab.on("n1", `docker pull -q ${web} && docker commit --change 'VOLUME /cache' $(docker create ${web}) app:1`);
   await lab.on("n1", "echo notes > notes && tar -c notes | docker import - notes:1");
   for (const name of ["app:1", "notes:1"]) {
     const archive = join(dataDir, "image.tar");
@@ -260,7 +260,7 @@ type Commands = Readonly<Record<string, readonly string[]>>;
 
 /** Returns each command with the flags that its help text lists. */
 async function commandsOf(program: string, words: readonly string[]): Promise<Commands> {
-  const help = await runOrThrow([program, ...words, "--help", "--all"]);
+  const help = await runOrThrow([program, ...words, "--help", ...(words[0] === "up" ? [] : ["--all"])]);
   const flags = [...new Set([...help.matchAll(/^ +(?:-\w +)?\[?(--[a-z][a-z-]*)/gm)].map((match) => match[1] ?? ""))];
   const found: Record<string, readonly string[]> = { [words.join(" ")]: flags.sort() };
   const [, listed = ""] = help.split(/^COMMANDS$/m);

@@ -4,7 +4,7 @@
 import type { NodeId } from "./ids.ts";
 import type { State } from "./world.ts";
 
-/** The first PROTOCOL_VERSION with each feature. The releases 0.1.0, 0.2.0 and 0.3.0 have the versions 1, 4 and 8. */
+/** The first PROTOCOL_VERSION with each feature. The releases 0.1.0 to 0.4.0 have the versions 1, 4, 8 and 9. */
 export const FIRST_PROTOCOL = {
   /** Folders uploaded with a stack, and volumes that are initialised from a folder. */
   folders: 2,

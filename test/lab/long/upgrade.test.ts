@@ -20,7 +20,7 @@ import {
   versions,
 } from "../upgrade-cluster.ts";
 
-const LAST_RELEASE = "0.3.0";
+const LAST_RELEASE = "0.4.0";
 
 afterAll(takeDown);
 
