@@ -1,0 +1,21 @@
+// Running functions get a new runtime only if its revision changes, so each state of its code needs its own revision.
+
+import { createHash } from "node:crypto";
+import { expect, test } from "vitest";
+import { runtimeVersion } from "../src/core/model/function.ts";
+import { sources } from "./tidy/sources.ts";
+
+/** The runtime's folder, and the rules that it shares with the command line. */
+const RUNTIME_CODE = /^workers\/agent\/function\/|^src\/core\/model\/(function|function-files|site-rules)\.ts$/;
+/** The digest of a released revision never changes. */
+const DIGESTS: Readonly<Record<string, string>> = { "Bun 1, revision 3": "c818896ef7166e72" };
+
+test("the code of the function runtime does not change without its revision", () => {
+  const code = sources((path) => RUNTIME_CODE.test(path))
+    .map(({ text }) => text.replaceAll(/^\s*(\/\/|\/\*\*|\*).*|^import [^;]*;/gm, "").replaceAll(/\s+/g, " "))
+    .join("");
+  expect(
+    createHash("sha256").update(code).digest("hex").slice(0, 16),
+    "increase RUNTIME_REVISION in src/core/model/function.ts, and add the new digest here",
+  ).toBe(DIGESTS[runtimeVersion("1")]);
+});
