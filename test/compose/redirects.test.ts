@@ -2,9 +2,8 @@
 
 import { expect, test } from "vitest";
 import { findIngressConflicts } from "../../src/core/commands/checks/check-ingress.ts";
-import { deployWarnings } from "../../src/core/commands/stacks/deploy-warnings.ts";
+import { serviceWarnings } from "../../src/core/commands/stacks/deploy-warnings.ts";
 import { serve } from "../api/serving.ts";
-import { stackOf } from "../fakes/stacks.ts";
 import { load, problems, web } from "./harness.ts";
 
 const withRoute = (keys: string): string => `x-davit: { ingress: [{ port: 80, ${keys} }] }`;
@@ -15,9 +14,7 @@ test("a redirect keeps the route's protection for older agents, and a deployment
   expect(site().ingress).toEqual([route, { ...route, host: "www.a.test", redirectTo: "a.test" }]);
   const { backend } = await serve();
   backend.model.useOldAgent(backend.model.node("old"));
-  expect(deployWarnings(backend.world().state, stackOf("shop", [site()])).join()).toContain(
-    "old serves routes without redirect_from",
-  );
+  expect(serviceWarnings(backend.world().state, [site()]).join()).toContain("old serves routes without redirect_from");
 });
 
 test("a redirect cannot take the host name of another stack", () => {

@@ -19,7 +19,7 @@ import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import {
   protectionWarnings,
-  deployWarnings,
+  unlistedVolumeWarnings,
   serviceWarnings,
   missingStandbyWarnings,
   patternTokenWarnings,
@@ -35,9 +35,10 @@ import { withMissingItemsResolved } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
 import { swappedVolumeWarnings } from "../checks/check-swapped-volumes.ts";
+import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { deploySecrets, removeSecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
+import { removeSecrets, removeUnlistedSecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
 import {
   deployService,
@@ -68,34 +69,7 @@ export type DeployResult = {
  * errors, `conflict`, `already_exists`, `not_yet` or `not_supported`.
  */
 export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
-  return (state, context) => {
-    const spec = resolveStack(state, desired, secrets, context);
-    checkStack(spec, specsOutsideStack(state, spec.name), context);
-    const complete = withPreviousFiles(state, spec, context);
-    const servicesToRestart = dependentsToRestart(spec.services, servicesWithChangedTemplate(state, complete, context));
-    checkRoutes(state, spec);
-    const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
-    deploy.warnings.push(...deployWarnings(state, spec));
-    deploy.warnings.push(...sharedVolumeWarnings(state, spec, spec.services), ...swappedVolumeWarnings(state, spec));
-    deploy.warnings.push(
-      ...missingStandbyWarnings(spec.services, context),
-      ...patternTokenWarnings(state, spec, context),
-    );
-    deploySecrets(deploy, spec.services, secrets);
-    for (const network of spec.networks) deployNetwork(deploy, network);
-    for (const volume of spec.volumes) deployVolume(deploy, volume);
-    for (const service of complete.services) deployService(deploy, service, complete.services);
-    // The temporary jobs of `davit run` (`oneOffSourceId`) are not in the Compose file, but must not be removed.
-    const oneOffs = [...state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
-    removeServicesExcept(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
-    removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
-    const outcome = deploy.changeSet.finish(undefined);
-    const warnings = [...deploy.warnings, ...protectionWarnings(state, outcome.changes, spec)];
-    const isResolved = (item: MissingItem): boolean =>
-      isPartOfStack(item, spec.name) || isInDeployment(item, spec, secrets);
-    const result = { stack: spec.name, steps: deploy.steps, warnings };
-    return withMissingItemsResolved(state, isResolved, { ...outcome, result });
-  };
+  return deployScope("whole", desired, secrets);
 }
 
 /**
@@ -103,32 +77,64 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
  * restarts no dependents. Throws like `deployStack`.
  */
 export function deployPartOfStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
+  return deployScope("part", desired, secrets);
+}
+
+function deployScope(
+  scope: "whole" | "part",
+  desired: StackSpec,
+  secrets: readonly IncomingSecret[],
+): Command<DeployResult> {
+  const isWhole = scope === "whole";
   return (state, context) => {
     const spec = resolveStack(state, desired, secrets, context);
-    const otherServices = [...state.service.values()]
-      .filter((service) => service.stack === spec.name && !spec.services.some(({ name }) => name === service.name))
-      .map((service) => specOf(state, service));
-    const { services } = withPreviousFiles(state, spec, context);
-    const allServices = [...otherServices, ...services];
-    checkPartOfStack(spec, otherServices, specsOutsideStack(state, spec.name), context);
+    const keptServices = isWhole ? [] : unlistedServices(state, spec);
+    if (isWhole) checkStack(spec, specsOutsideStack(state, spec.name), context);
+    else checkPartOfStack(spec, keptServices, specsOutsideStack(state, spec.name), context);
     checkRoutes(state, spec);
-    const deploy = beginDeployment(state, context, spec, allServices, new Set());
-    deploy.warnings.push(...serviceWarnings(state, spec.services), ...sharedVolumeWarnings(state, spec, allServices));
-    deploy.warnings.push(
-      ...missingStandbyWarnings(spec.services, context),
-      ...patternTokenWarnings(state, spec, context),
-    );
+    const complete = withPreviousFiles(state, spec, context);
+    const allServices = [...keptServices, ...complete.services];
+    const servicesToRestart = isWhole
+      ? dependentsToRestart(spec.services, servicesWithChangedTemplate(state, complete, context))
+      : new Set<string>();
+    const deploy = beginDeployment(state, context, spec, allServices, servicesToRestart);
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
+    if (isWhole) removeUnlistedSecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
-    for (const service of services) deployService(deploy, service, allServices);
-    deploy.warnings.push(
-      ...missingDependencyWarnings(spec.services, allServices),
+    for (const service of complete.services) deployService(deploy, service, allServices);
+    if (isWhole) removeUnlistedServicesAndNetworks(deploy, spec);
+    const outcome = deploy.changeSet.finish(undefined);
+    const warnings = [
+      ...(isWhole ? unlistedVolumeWarnings(state, spec) : missingDependencyWarnings(spec.services, allServices)),
+      ...volumeReplicaWarnings(state, { ...spec, services: allServices }),
+      ...serviceWarnings(state, spec.services),
+      ...sharedVolumeWarnings(state, spec, allServices),
       ...swappedVolumeWarnings(state, spec),
-    );
-    const outcome = deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
-    return withMissingItemsResolved(state, (item) => isInDeployment(item, spec, secrets), outcome);
+      ...missingStandbyWarnings(spec.services, context),
+      ...patternTokenWarnings(state, spec, context),
+      ...deploy.warnings,
+      ...protectionWarnings(state, outcome.changes, spec),
+    ];
+    const isResolved = (item: MissingItem): boolean =>
+      (isWhole && isPartOfStack(item, spec.name)) || isInDeployment(item, spec, secrets);
+    const result = { stack: spec.name, steps: deploy.steps, warnings };
+    return withMissingItemsResolved(state, isResolved, { ...outcome, result });
   };
+}
+
+/** Returns the stack's deployed services that `spec` does not have. */
+function unlistedServices(state: State, spec: StackSpec): readonly ServiceSpec[] {
+  return [...state.service.values()]
+    .filter((service) => service.stack === spec.name && !spec.services.some(({ name }) => name === service.name))
+    .map((service) => specOf(state, service));
+}
+
+function removeUnlistedServicesAndNetworks(deploy: DeployContext, spec: StackSpec): void {
+  // The temporary jobs of `davit run` (`oneOffSourceId`) are not in the Compose file, but must not be removed.
+  const oneOffs = [...deploy.state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
+  removeServicesExcept(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
+  removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
 }
 
 /** Whether a service or secret that was lost in a restore of the coordinator belongs to this stack. */
@@ -155,10 +161,7 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
     const [service, ...others] = spec.services;
     if (service === undefined || others.length > 0)
       throw new DavitError("invalid_input", "cannot run a container: the specification needs exactly one service");
-    const otherServices = [...state.service.values()]
-      .filter(({ stack, name }) => stack === spec.name && name !== service.name)
-      .map((other) => specOf(state, other));
-    checkPartOfStack(spec, otherServices, specsOutsideStack(state, spec.name), context);
+    checkPartOfStack(spec, unlistedServices(state, spec), specsOutsideStack(state, spec.name), context);
     const deploy = beginDeployment(state, context, spec, [], new Set());
     for (const { value } of secrets)
       if (!state.secretValue.has(value.id))

@@ -11,7 +11,6 @@ import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { matchesStack } from "../../model/stack-name.ts";
 import type { State } from "../../model/world.ts";
-import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { nameWarnings } from "../checks/name-warnings.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
 import { portAddressWarnings } from "../published-ports.ts";
@@ -27,21 +26,16 @@ import { stateAfter } from "../../model/draft-state.ts";
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
  * restore replaced. No stack lists such a volume, so it gets no warning.
  */
-export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
+export function unlistedVolumeWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
   const orphanedVolumes = nonTemplateVolumes(state).filter(
     (volume) =>
       volume.stack === spec.name && volume.originalName === undefined && !names.has(declaredVolumeName(volume)),
   );
-  return [
-    ...orphanedVolumes.map(
-      (volume) =>
-        `volume ${volume.name} is no longer in the stack; its data stays${expiresWithPreview(volume) ? " until the preview expires" : ""}`,
-    ),
-    ...volumeReplicaWarnings(state, spec),
-    ...serviceWarnings(state, spec.services),
-    ...olderIngressWarnings(state, spec.services),
-  ];
+  return orphanedVolumes.map(
+    (volume) =>
+      `volume ${volume.name} is no longer in the stack; its data stays${expiresWithPreview(volume) ? " until the preview expires" : ""}`,
+  );
 }
 
 function olderIngressWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
@@ -63,6 +57,7 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
       service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],
     ),
     ...services.flatMap((service) => tasksWithoutLeaseWarning(state, service) ?? []),
+    ...olderIngressWarnings(state, services),
   ];
 }
 

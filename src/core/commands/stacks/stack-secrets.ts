@@ -62,18 +62,16 @@ export function withSecretValues(
   return { ...service, template: { ...template, container: next } };
 }
 
-/** Stores the secrets of the stack's Compose file, and removes those that the file no longer has. */
-export function deploySecrets(
+/** Removes the secrets that the stack's Compose file no longer has. */
+export function removeUnlistedSecrets(
   deploy: DeployContext,
   services: readonly ServiceSpec[],
   incomingSecrets: readonly IncomingSecret[],
 ): void {
-  const { state, stack, context, changeSet, steps } = deploy;
   const usedNames = new Set([
     ...incomingSecrets.map(({ name }) => name),
     ...services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
   ]);
-  steps.push(...incomingSecrets.map((secret) => storeSecret(state, secret, stack, context, changeSet)));
   removeSecrets(deploy, [], ({ name, isCreatedByCommand }) => usedNames.has(name) || isCreatedByCommand === true);
 }
 

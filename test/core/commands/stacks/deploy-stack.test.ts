@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../../src/core/commands/command.ts";
-import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { deployPartOfStack, deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { scaleService } from "../../../../src/core/commands/services.ts";
 import { versionsOf } from "../../../../src/core/commands/versions.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
@@ -394,3 +394,17 @@ test.each([
     expect(thrownError(() => run(initialState(), deployStack(stack))).message).toMatch(/network mode '?(host|none)/);
   },
 );
+
+test("a deployment of some services warns of unprotected data and older agents, as that of all does", () => {
+  const world = new WorldModel();
+  world.useOldAgent(world.node("n1"));
+  const ingress = [{ host: "a.test", path: "/", port: 80, tls: "off", compress: true }] as const;
+  const plain = stackOf("shop", [{ ...serviceOf("shop", "db", { volume: "shop_data" }), ingress }]);
+  const backup = { repository: "n9:/srv", password: "key" };
+  const stack = { ...plain, volumes: plain.volumes.map((volume) => ({ ...volume, copy: {}, backup })) };
+  const [whole, part] = [deployStack, deployPartOfStack].map(
+    (deploy) => deploy(stack)(world.state, commandContext(1_000)).result.warnings,
+  );
+  expect(part?.join()).toMatch(/gets no second copy.*without redirect_from.*there is no node n9/);
+  expect(part).toEqual(whole);
+});
