@@ -1,6 +1,7 @@
-// Evaluates `depends_on`. A service waits for its dependencies before it starts its first tasks, and again before it
-// starts a new version. Tasks that are later moved, restarted or added do not wait. Dependencies that are scaled to
-// zero, stopped, removed or suspended are ignored. A rollback waits only while that does no harm. Pure.
+// Evaluates `depends_on`. A service waits for its dependencies before it starts its first tasks. A new version waits
+// for those that change too or must complete. Tasks that are later moved, restarted or added do not wait. Dependencies
+// that are scaled to zero, stopped, removed or suspended are ignored. A rollback waits only while that does no harm.
+// Pure.
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
@@ -55,7 +56,8 @@ export function unmetDependency(
     // A restart, and an update whose dependency is optional, only keep their order with other changes.
     const isOnlyOrdered = version.stable || (!required && service.previousVersion !== undefined);
     const isPointless = service.previousVersion !== undefined && hasNothingToStart(world, blocker, dependency);
-    if ((isOnlyOrdered || isPointless) && !mustComplete && !isBeingUpdated(world, blocker)) continue;
+    const isUnrelated = blocker.updatedAtMs < version.createdAtMs && hasRunBefore(world, service, tasks);
+    if ((isOnlyOrdered || isPointless || isUnrelated) && !mustComplete && !isBeingUpdated(world, blocker)) continue;
     // Edge nodes may be offline for days. Only a first start that requires the dependency waits for them.
     const isFirstStart = service.previousVersion === undefined && !version.stable;
     if (!mustComplete && !(required && isFirstStart) && runsOnlyOnOfflineEdgeNodes(world, blocker)) continue;
@@ -63,6 +65,12 @@ export function unmetDependency(
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
   return undefined;
+}
+
+/** A service that sleeps or is stopped may have no task left. */
+function hasRunBefore({ state }: World, { id, previousVersion = 0 }: Service, tasks: readonly Task[]): boolean {
+  const previous = state.serviceVersion.get(versionKey(id, previousVersion));
+  return previous?.stable === true || tasks.some(({ nodeId }) => nodeId !== undefined);
 }
 
 function liveTasksOf({ state }: World, { id }: Service): readonly Task[] {

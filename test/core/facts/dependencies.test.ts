@@ -280,14 +280,11 @@ describe("depends_on after the first start", () => {
   test.each([
     ["service_healthy", { healthy: false }],
     ["service_started", { state: "starting" }],
-  ] as const)("an update waits for %s even if the dependency is unchanged", (condition, status) => {
+  ] as const)("an update does not wait for %s if the dependency is unchanged", (condition, status) => {
     const world = running();
     const { id } = world.live("db")[0] ?? expect.fail();
     world.status(id, status);
     deploy(world, "web", "web:2", [dependencyOn("db", { condition })]);
-    world.run(10_000);
-    expect(images(world, "web")).toEqual(["web:1", "web:1"]);
-    world.status(id, { state: "running", healthy: true });
     world.run(10_000);
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);
     expect(world.plan()).toEqual([]);
