@@ -13,6 +13,7 @@ import { lacksDockerChains } from "../core/facts/docker-errors.ts";
 import { runsOf } from "../core/facts/jobs.ts";
 import { engineDownCondition } from "../core/facts/nodes.ts";
 import { volumeNames } from "../core/facts/per-replica-volumes.ts";
+import { hasRecovered } from "../core/facts/recovery.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
 import { formatRoundedDuration, isPausedByFailure, progressDeadlineMs } from "../core/facts/rollouts.ts";
 import { closedPortReason } from "../core/facts/served-ports.ts";
@@ -226,9 +227,15 @@ function liveTaskProblem(
     ? {
         cause: "update_paused",
         reason: state.rollout.get(service.id)?.message ?? "",
-        hint: `${service.isRollback ? "remove the cause, and" : "deploy a corrected version, or"} ${haltedUpdateHint(world, service)}`,
+        hint: pausedUpdateHint(world, service),
       }
     : undefined;
+}
+
+function pausedUpdateHint(world: World, service: Service): string {
+  if (hasRecovered(world.state, service))
+    return `all its tasks are healthy again. To keep them, run davit rollout resume ${service.name}`;
+  return `${service.isRollback ? "remove the cause, and" : "deploy a corrected version, or"} ${haltedUpdateHint(world, service)}`;
 }
 
 /** A rollback that has failed is not rolled back, because that leads to the version that was given up. */

@@ -24,6 +24,15 @@ export function retryFailedRollout(
   service: Service,
   nowMs: number,
 ): { readonly updatedService: Service; readonly failure: string } | undefined {
+  const resumed = withResumeRequest(state, service);
+  if (resumed === service) return undefined;
+  const updatedService = changeSet.replace("service", service, { ...resumed, updatedAtMs: nowMs });
+  changeSet.addEvent(standardEvent("service.rollout_resumed", service, "it was deployed again"));
+  return { updatedService, failure: state.rollout.get(service.id)?.message ?? "" };
+}
+
+/** Returns the same service unless the rollout of its last change has failed, and nobody has asked to resume it. */
+export function withResumeRequest(state: State, service: Service): Service {
   const rollout = state.rollout.get(service.id);
   const { resumes, promotions } = service.rolloutRequest ?? { resumes: 0, promotions: 0 };
   if (
@@ -31,16 +40,9 @@ export function retryFailedRollout(
     rollout.forceUpdateCount !== service.forceUpdateCount ||
     !isPausedByFailure(rollout)
   )
-    return undefined;
-  if (resumes > (rollout.handledRequests?.resumes ?? 0)) return undefined;
-  const request = { paused: false, promotions, resumes: resumes + 1 };
-  const updatedService = changeSet.replace("service", service, {
-    ...service,
-    rolloutRequest: request,
-    updatedAtMs: nowMs,
-  });
-  changeSet.addEvent(standardEvent("service.rollout_resumed", service, "it was deployed again"));
-  return { updatedService, failure: rollout.message };
+    return service;
+  if (resumes > (rollout.handledRequests?.resumes ?? 0)) return service;
+  return { ...service, rolloutRequest: { paused: false, promotions, resumes: resumes + 1 } };
 }
 
 /**
