@@ -11,6 +11,7 @@ import { isPaused } from "../core/facts/rollouts.ts";
 import { formatPorts } from "../core/facts/served-ports.ts";
 import {
   failedAttempts,
+  hasAttemptsLeft,
   hasCompletedUnexpectedly,
   hasFailed,
   hasTaskLease,
@@ -87,6 +88,7 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     desired: summary.desiredTaskCount,
     healthy: summary.healthy.length,
     updated: updatedTasks.length,
+    ...(summary.activeTasks.some((task) => isRetrying(task, state.taskStatus.get(task.id))) && { isRetrying: true }),
     tasks: views,
   };
 }
@@ -118,6 +120,10 @@ function outcomeWithoutOfflineNodes(
     desiredTaskCount === 0 ? "none of its nodes is online" : "every task on a connected node is healthy";
   const message = `${onlineText}; edge nodes that are offline get changes when they are back: ${[...names].sort().join(", ")}`;
   return { ...outcome, message };
+}
+
+function isRetrying(task: Task, status: TaskStatus | undefined): boolean {
+  return hasFailed(status) && !hasTerminated(status) && hasAttemptsLeft(task, status);
 }
 
 function removedServiceName(state: State, serviceId: string): string {
@@ -258,14 +264,15 @@ function isYetToComplete(state: State, { service, activeTasks }: ServiceSummary)
 }
 
 /**
- * Returns a failure if the update of a service that must complete has had a failed attempt, even after the monitor
- * period. A first deployment keeps trying, because its database may still be starting.
+ * Returns a failure if a service that must complete has failed, even after the monitor period. A first deployment waits
+ * while it is restarted, because its database may still be starting.
  */
 function failedAttemptOutcome(state: State, { service, version }: ServiceSummary): Outcome | undefined {
   const task = findFailedAttempt(state, service);
   if (task === undefined) return undefined;
   const status = state.taskStatus.get(task.id);
-  const isRestarted = version.spec.template.restart.condition !== "none";
+  const isRestarted =
+    task.maxRestarts === undefined ? version.spec.template.restart.condition !== "none" : !hasTerminated(status);
   if (isRestarted && (service.previousVersion === undefined || version.spec.update.failureAction === "continue"))
     return undefined;
   const reason = status?.failureHistory?.reason ?? status?.reason ?? "";
@@ -487,6 +494,7 @@ function waitingMessage(
       return `${taskName(task, world.state)}: ${status.reason}`;
   }
   const rollout = world.state.rollout.get(service.id);
+  if (rollout?.isBlocked === true) return rollout.message;
   if (rollout?.state === "trial" && rollout.toVersion === service.version)
     return `${updatedCount} new tasks are healthy beside the old ones`;
   const awaitedPorts = (rollout?.state === "updating" ? (rollout.requiredPorts ?? []) : []).filter((port) =>

@@ -1,5 +1,6 @@
 // Decides when a CLI command stops waiting for a service. The command gives up once a task of the service has failed
-// three times in a row for the same reason. Only the command ends; the task keeps restarting. Pure.
+// three times in a row for the same reason. Only the command ends; the task keeps restarting. A migration has its own
+// limit. Pure.
 
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -29,7 +30,8 @@ export class RepeatedFailures {
         count: this.#updateFailureCount(task, isOtherServiceStarting),
       }));
       const failing = counts.find(({ task, count }) => count >= MAX_IDENTICAL_FAILURES && hasAttemptFailed(task));
-      if (failing === undefined || service.done || service.state !== "converging") return service;
+      if (failing === undefined || service.done || service.isRetrying === true || service.state !== "converging")
+        return service;
       const message = `${failing.task.name} failed ${failing.count} times in a row; davit keeps restarting it`;
       return { ...service, done: true, ok: false, message };
     });

@@ -120,6 +120,8 @@ export const progressSchema = z
     result: optional(z.enum(["stopped", "completed", "cancelled"])),
     /** Set if the change has failed only because of this service, which it depends on. */
     failedDependency: optional(text),
+    /** Set while a service that others wait for has failed, and has attempts left. */
+    isRetrying: optional(z.boolean()),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: integer,

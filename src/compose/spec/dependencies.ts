@@ -69,7 +69,7 @@ function predecessorJobs(service: MapNode): readonly string[] {
 /**
  * Adds dependencies and links to the specs, with full service names. If other services wait for a service with the
  * condition `service_completed_successfully`, that service's restart policy defaults to `on-failure`. With `always` it
- * would never complete.
+ * would never complete. If the file itself asks for `on-failure`, an update continues after a failed attempt.
  */
 export function withDependencies(
   services: readonly ServiceSpec[],
@@ -93,13 +93,25 @@ export function withDependencies(
     const hasNoRestartPolicy = get(serviceNode, "restart") === undefined && restartPolicyOf(serviceNode) === undefined;
     const { template } = spec;
     const runsOnce = servicesThatMustComplete.has(key) && hasNoRestartPolicy && spec.job === undefined;
+    const asksForRetries = servicesThatMustComplete.has(key) && !hasNoRestartPolicy && retriesWithoutLimit(spec);
+    const hasFailureAction = get(mapAt(mapAt(serviceNode, "deploy"), "update_config"), "failure_action") !== undefined;
     return {
       ...spec,
+      ...(asksForRetries && !hasFailureAction && { update: { ...spec.update, failureAction: "continue" } }),
       ...(dependsOn.length === 0 ? {} : { dependsOn }),
       ...linksOf(spec, links.get(key) ?? []),
       ...(runsOnce ? { template: { ...template, restart: { ...template.restart, condition: "on-failure" } } } : {}),
     };
   });
+}
+
+function retriesWithoutLimit({ job, update, template: { restart } }: ServiceSpec): boolean {
+  return (
+    job === undefined &&
+    update.strategy === undefined &&
+    restart.condition === "on-failure" &&
+    restart.maxAttempts === 0
+  );
 }
 
 /** Omits links without an alias, because the name of a service resolves anyway. */

@@ -20,6 +20,7 @@ import {
   type ContainerSpec,
   DEFAULT_DRAIN_MS,
   isJobMode,
+  type RestartPolicy,
   type RuntimeOptions,
   type ServiceSpec,
   type TaskTemplate,
@@ -92,7 +93,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     resources: template.resources,
     health: template.health,
     ...(spec.imageCheck === undefined ? {} : { imageCheck: spec.imageCheck }),
-    restart: template.restart,
+    restart: restartPolicyOf(task, template.restart),
     isJob: isJobMode(spec.mode),
     settleMs: template.settleMs,
     ...portFieldsOf(state, task, version),
@@ -106,6 +107,11 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     volumes: volumesOf(state, task, task.nodeId, template),
     ...(task.imageVolumes && { imageVolumes: task.imageVolumes }),
   };
+}
+
+function restartPolicyOf({ maxRestarts }: Task, policy: RestartPolicy): RestartPolicy {
+  if (maxRestarts === undefined) return policy;
+  return maxRestarts === 0 ? { ...policy, condition: "none" } : { ...policy, maxAttempts: maxRestarts, windowMs: 0 };
 }
 
 function withFencingToken({ fencingToken }: Task, container: ContainerSpec): ContainerSpec {

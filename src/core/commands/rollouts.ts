@@ -2,7 +2,7 @@
 // `service.rolloutRequest`. The scheduler executes the requests and counts them in `rollout.handledRequests`. A
 // command fails with a reason if the rollout's state does not allow the request. Pure.
 
-import { isPaused, isInProgress, phaseOf, manualRollbackVersion } from "../facts/rollouts.ts";
+import { isPaused, isPausedByFailure, isInProgress, phaseOf, manualRollbackVersion } from "../facts/rollouts.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Service } from "../model/records.ts";
 import type { Rollout, RolloutRequest } from "../model/rollout.ts";
@@ -11,7 +11,8 @@ import { isPausable } from "../plan/rollout/start-and-pause.ts";
 import { type Command, unchanged } from "./command.ts";
 import { checkRecordVersion, type Unindexed } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
-import { replaceService, revertToVersion, type ServiceRef } from "./services.ts";
+import { completionRetryOf } from "./retry-rollout.ts";
+import { replaceService, restartService, revertToVersion, type ServiceRef } from "./services.ts";
 
 /**
  * Pauses a rollout. Task updates that have started will finish, but no new ones start. Throws `conflict` if there is
@@ -33,9 +34,12 @@ export function pauseRollout(input: ServiceRef): Command<Service> {
   };
 }
 
-/** Resumes a paused rollout and ignores its earlier failures. Throws `conflict` if it is not paused. */
+/**
+ * Resumes a paused rollout and ignores its earlier failures. A failed migration runs again. Throws `conflict` if the
+ * rollout is not paused.
+ */
 export function resumeRollout(input: ServiceRef): Command<Service> {
-  return (state, { nowMs }) => {
+  return (state, context) => {
     const { service, rollout } = findRollout(state, "resume", input);
     if (!isPaused(rollout) && service.rolloutRequest?.paused !== true)
       throw rolloutConflictError(
@@ -44,8 +48,10 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
         `it is not paused, but ${formatState(rollout)}`,
         rollout.state === "trial" ? `to go on: davit rollout promote ${service.name}` : historyHint(service),
       );
+    if (isPausedByFailure(rollout) && completionRetryOf(state, service) === "run_again")
+      return restartService(input)(state, context);
     const resumes = (service.rolloutRequest?.resumes ?? 0) + 1;
-    return saveRolloutRequest(service, { paused: false, resumes }, "service.rollout_resumed", nowMs);
+    return saveRolloutRequest(service, { paused: false, resumes }, "service.rollout_resumed", context.nowMs);
   };
 }
 

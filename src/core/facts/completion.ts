@@ -5,7 +5,7 @@ import type { Service, Task } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { hasEverStarted, isRejected } from "./rollouts.ts";
-import { isCompleted, isTaskUpToDate } from "./tasks.ts";
+import { hasAttemptsLeft, isCompleted, isTaskUpToDate } from "./tasks.ts";
 
 /** Returns the names of the services that must complete before this one starts. */
 export function awaitedCompletions({ dependsOn = [] }: Pick<ServiceSpec, "dependsOn">): readonly string[] {
@@ -28,9 +28,10 @@ export function servicesAwaiting(state: State, awaited: Service): readonly Servi
 export function findFailedAttempt(state: State, service: Service): Task | undefined {
   const tasks = upToDateTasks(state, service);
   const completedSlots = slotsOf(tasks.filter((task) => task.desired === "running" && isCompleted(state, task)));
-  return tasks.find(({ id, desired, boundNodeId, slot }) => {
+  return tasks.find((task) => {
+    const { id, desired, boundNodeId, slot } = task;
     const status = state.taskStatus.get(id);
-    if (status === undefined || completedSlots.has(boundNodeId ?? slot)) return false;
+    if (status === undefined || completedSlots.has(boundNodeId ?? slot) || hasAttemptsLeft(task, status)) return false;
     const isDown = desired === "running" && (status.state === "failed" || status.state === "rejected");
     return isDown || (status.failureHistory?.atMs.at(-1) ?? 0) > service.updatedAtMs;
   });

@@ -166,11 +166,22 @@ export function hasCompletedUnexpectedly(state: State, task: Task): boolean {
   return isServer || failureCauseOf(state.taskStatus.get(task.id)) === "external_stop";
 }
 
-/** Whether the task has not completed and has used up the attempts that its restart policy allows on this node. */
+/**
+ * Whether the task has not completed and has used up the attempts that its restart policy allows on this node, so that
+ * another task takes over.
+ */
 export function hasExhaustedRetries(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status?.exhausted !== true || isCompleted(state, task)) return false;
-  return templateOf(state, task)?.restart.condition !== "none";
+  return task.maxRestarts === undefined && templateOf(state, task)?.restart.condition !== "none";
+}
+
+/**
+ * Whether the task is a migration with attempts left, so that its failures do not fail the deployment yet. A container
+ * that cannot be created does.
+ */
+export function hasAttemptsLeft({ maxRestarts = 0 }: Task, status: TaskStatus | undefined): boolean {
+  return maxRestarts > 0 && status?.state !== "rejected" && !(status?.state === "failed" && status.exhausted);
 }
 
 /**

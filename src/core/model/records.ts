@@ -362,6 +362,8 @@ export type Task = {
   readonly resize?: { readonly fromVersion: number; readonly atMs: WallMs; readonly failures: number };
   /** For a task that an update created: the `requiredPorts` of its rollout. */
   readonly requiredPorts?: readonly number[];
+  /** For a migration: how often it is restarted. After that it is not replaced, and waits for the next deployment. */
+  readonly maxRestarts?: number;
   /** The task that this one replaces, if any. */
   readonly replaces?: TaskId;
   /** The node creates the container but does not start it yet, because the replaced task must stop first. */

@@ -9,6 +9,7 @@ import type { Rollout } from "../model/rollout.ts";
 import type { Allocation, Placement } from "../place/place.ts";
 import { placementRequest } from "../place/placement-request.ts";
 import type { ClusterView } from "./cluster-view.ts";
+import { maxRestartsField } from "./migrations.ts";
 import { requiredPortsField } from "./required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 import type { Step } from "./step.ts";
@@ -86,7 +87,7 @@ export class PlanBuilder {
 
   #newTask(snapshot: ServiceSnapshot, input: NewTask): Task {
     const { service, taskSet } = snapshot;
-    const { template } = this.view.requireVersion(service.id, input.version).spec;
+    const { spec } = this.view.requireVersion(service.id, input.version);
     return {
       id: this.#newId<"task">(),
       serviceId: service.id,
@@ -98,9 +99,10 @@ export class PlanBuilder {
       ...(input.cause && { startCause: input.cause }),
       createdAtMs: this.view.nowMs,
       hostPorts: [],
-      volumes: volumeNames(template, input.slot),
+      volumes: volumeNames(spec.template, input.slot),
       weight: taskSet?.weight ?? 100,
       ...(input.version === service.version ? requiredPortsField(this.view, snapshot) : {}),
+      ...maxRestartsField(this.view, snapshot, spec, input.cause),
       ...(input.replaces === undefined ? {} : { replaces: input.replaces }),
       ...(input.boundNodeId === undefined ? {} : { boundNodeId: input.boundNodeId }),
       ...(input.run === undefined ? {} : { run: input.run }),

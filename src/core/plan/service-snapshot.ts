@@ -2,6 +2,7 @@
 // decisions about the service read the snapshot, so all see the same state of a task. Pure.
 
 import {
+  hasAttemptsLeft,
   hasFailed,
   isTaskUpToDate,
   isCompleted,
@@ -105,7 +106,7 @@ export function evaluateTask(
     isCurrent: owner !== undefined && isTaskUpToDate(state, owner.service, owner.version, record),
     isHealthy: isHealthy(world, record),
     isCompleted: isCompleted(state, record),
-    hasFailed: hasFailed(status),
+    hasFailed: hasFailed(status) && !hasAttemptsLeft(record, status),
     hasExhaustedRetries: hasExhaustedRetries(state, record),
     isOnLostNode: isOnLostNode(world, record),
     isDownDuringEngineOutage: isDownDuringEngineOutage(world, record),

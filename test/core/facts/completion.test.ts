@@ -4,6 +4,8 @@ import { describe, expect, test } from "vitest";
 import { serviceProblem } from "../../../src/api/service-problem.ts";
 import { summarizeService } from "../../../src/api/service-views.ts";
 import type { ServiceView } from "../../../src/contract/services.ts";
+import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
+import { resumeRollout } from "../../../src/core/commands/rollouts.ts";
 import { resolveService } from "../../../src/core/commands/resolve.ts";
 import { restartService, rollbackService, scaleService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
@@ -82,6 +84,25 @@ describe.each([
     expect(world.images("app")).toEqual(["app:2"]);
     report(world, "migrate", SUCCESS);
     expect(world.images("app")).toEqual(["app:1"]);
+  });
+
+  test("may finish before the migration of a second deployment starts, however long that takes", () => {
+    const world = deployed(changes);
+    world.deployStack(release(2));
+    world.deployStack(release(3), 700_000);
+    expect([world.images("migrate"), world.progressOf("app").done]).toEqual([["migrate:2"], false]);
+    report(world, "migrate", SUCCESS);
+    expect([world.images("migrate"), world.images("app")]).toEqual([["migrate:3"], ["app:1"]]);
+    report(world, "migrate", SUCCESS);
+    expect(world.images("app")).toEqual(["app:3"]);
+  });
+
+  test("that hangs makes way for the next deployment when it is stopped", () => {
+    const world = deployed(changes);
+    for (const version of [2, 3]) world.deployStack(release(version));
+    world.command(stopService({ ref: "shop_migrate" }));
+    world.deployStack(release(3));
+    expect(world.images("migrate")).toEqual(["migrate:3"]);
   });
 
   test("does not run again if only the application changes", () => {
@@ -191,6 +212,7 @@ describe.each([
   ])("that has never completed delays the rollback of the stack until %s", (_, endWait) => {
     const world = deployed(changes);
     world.deployStack([{ ...migration(3), ...changes }, app(1)]);
+    world.command(stopService({ ref: "shop_migrate" }));
     world.deployStack(release(2));
     report(world, "migrate", SUCCESS);
     world.command(rollbackStack("shop"));
@@ -284,6 +306,37 @@ describe.each([
   });
 });
 
+describe("the restarts of a migration", () => {
+  const retrying = { ...migration(2, "on-failure"), update: { ...UPDATE, failureAction: "continue" } } as const;
+  const policyOf = (world: StackModel): unknown =>
+    taskAssignment(world.state, world.running(world.idOf("migrate"))[0] ?? expect.fail()).restart;
+
+  test("are off in an update that fails with the first attempt, until the rollout is resumed", () => {
+    const world = deployed();
+    world.deployStack([migration(2, "on-failure"), app(2)], 4_000);
+    expect(policyOf(world)).toMatchObject({ condition: "none" });
+    report(world, "migrate", FAILURE);
+    expect(world.progressOf("app")).toMatchObject(FAILED);
+    world.command(resumeRollout({ ref: "shop_migrate" }));
+    expect(world.images("migrate")).toEqual(["migrate:2"]);
+  });
+
+  test.each([
+    ["a first deployment", () => new StackModel(), migration(2, "on-failure"), 5],
+    ["an update that asks for them", deployed, retrying, 8],
+  ])("keep %s waiting, and end when it has failed", (_, start, spec, maxAttempts) => {
+    const world = start();
+    world.deployStack([spec, app(2)], 4_000);
+    expect(policyOf(world)).toMatchObject({ condition: "on-failure", maxAttempts });
+    report(world, "migrate", restarted(world, 3));
+    expect(world.progressOf("migrate")).toMatchObject({ done: false, isRetrying: true });
+    report(world, "migrate", FAILURE);
+    expect([world.images("migrate"), world.progressOf("app")]).toMatchObject([[], FAILED]);
+    world.deployStack([spec, app(2)]);
+    expect(world.images("migrate")).toEqual(["migrate:2"]);
+  });
+});
+
 test("a service of another stack cannot make a deployment wait for a completion", () => {
   const world = new StackModel();
   const dependsOn = [
@@ -303,6 +356,15 @@ describe("an update does not wait for the start of an unchanged dependency", () 
     report(world, "migrate", FAILURE);
     world.deployStack([migration(1), dependent(2)]);
     expect(world.images("app")).toEqual(["app:2"]);
+  });
+
+  test("that is unhealthy, although a first start does", () => {
+    const world = new StackModel();
+    const [db, needsDb] = [serviceOf("shop", "db", { replicas: 1 }), after("db", "service_healthy")];
+    world.deployStack([db, { ...app(1), ...needsDb }]);
+    report(world, "db", { healthy: false });
+    world.deployStack([db, { ...app(2), ...needsDb }, { ...serviceOf("shop", "new"), ...needsDb }]);
+    expect([world.images("app"), world.images("new")]).toEqual([["app:2"], []]);
   });
 
   test("that is global and has no node left", () => {

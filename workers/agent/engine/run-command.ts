@@ -42,7 +42,7 @@ export function describeCommandFailure(command: string, result: ContainerCommand
   return `${command}: ${cause}${result.output === "" ? "" : `: ${result.output}`}`;
 }
 
-const MAX_LOG_LINES = 20;
+const MAX_LOG_LINES = 40;
 /** The limit for output in a task status, which is sent over the control stream. It is about one screen of text. */
 export const MAX_OUTPUT_BYTES = 4 * 1024;
 /** Maximum number of log bytes to read. Log lines can be very long. */

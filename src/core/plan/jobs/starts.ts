@@ -12,6 +12,7 @@ import {
 } from "../../model/job.ts";
 import { isRunSkipped } from "../../model/scale.ts";
 import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
+import { runningMigrationReason } from "../migrations.ts";
 
 /** Scheduled times are whole seconds. */
 const SCHEDULE_RESOLUTION_MS = 1_000;
@@ -41,6 +42,7 @@ export function planNextRun(context: JobContext): void {
   if (spec.after.length > 0) return planRunAfterJobs(context);
   const currentDeploymentKey = deploymentKey(service, version);
   if (currentDeploymentKey === job.deploymentKey || builder.view.unmetDependency(snapshot) !== undefined) return;
+  if (context.spec.overlap === "forbid" && runningMigrationReason(builder.view, snapshot) !== undefined) return;
   startRun(context, "deployed", { deploymentKey: currentDeploymentKey });
 }
 

@@ -4,6 +4,7 @@
 import { resolvedPolicyOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
+import { runningMigrationReason } from "../migrations.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planBatch, makeRoomForNewTasks, slotProgress } from "./batch.ts";
@@ -44,7 +45,7 @@ export function planRollout(
   const slotCount = rollout.state === "trial" && taskSets !== undefined ? taskSets.newSlots.length : slots.length;
   if (handleTaskFailures(builder, snapshot, rollout, configuredPolicy, slotCount)) return;
   if (taskSets !== undefined) {
-    if (rollout.state === "trial" && waitsForDependency(builder, snapshot, rollout)) return;
+    if (rollout.state === "trial" && mustWait(builder, snapshot, rollout)) return;
     if (rollout.state === "trial") planTrial(builder, snapshot, rollout, configuredPolicy, taskSets);
     else if (rollout.state === "switched") planAfterBlueGreenSwitch(builder, snapshot, rollout, configuredPolicy);
     return;
@@ -54,7 +55,7 @@ export function planRollout(
   switch (rollout.state) {
     case "updating":
     case "rolling_back":
-      if (waitsForDependency(builder, snapshot, rollout)) return;
+      if (mustWait(builder, snapshot, rollout)) return;
       advanceRollout(builder, snapshot, rollout, policy, progress);
       return;
     case "watching":
@@ -73,11 +74,11 @@ export function planRollout(
 }
 
 /**
- * Whether the rollout waits for a dependency. If so, marks the rollout as blocked, which stops its timers, and saves
- * the reason as the rollout's message.
+ * Whether the rollout waits for a dependency, or for a migration's earlier run. If so, marks the rollout as blocked,
+ * which stops its timers, and saves the reason as the rollout's message.
  */
-function waitsForDependency(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
-  const reason = builder.view.unmetDependency(snapshot);
+function mustWait(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
+  const reason = builder.view.unmetDependency(snapshot) ?? runningMigrationReason(builder.view, snapshot);
   const message = reason ?? snapshot.service.changeReason;
   if (rollout.message !== message && (reason !== undefined || rollout.isBlocked === true)) {
     const { isBlocked: _, ...rest } = rollout;
