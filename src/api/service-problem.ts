@@ -27,6 +27,7 @@ import {
   isHealthy,
   isImageFailure,
   isOnLostNode,
+  isOverdue,
   isStartFailure,
   isDownDuringEngineOutage,
   taskName,
@@ -119,6 +120,11 @@ const RULES: readonly Rule[] = [
     hint: "the node cannot start the container: remove the cause there, or correct the Compose file and deploy it again",
   },
   {
+    applies: (_, status) => isOverdue(status),
+    cause: "slow_start",
+    hint: `wait if it is still preparing its data. Otherwise correct ${HEALTH_CORRECTION}`,
+  },
+  {
     applies: (_, status) => status?.healthy === false || failureCauseOf(status) === "health_check",
     cause: "health_check",
     hint: `correct ${HEALTH_CORRECTION}`,
@@ -204,7 +210,8 @@ function liveTaskProblem(
     const view = taskView(world, task);
     // A restarted container no longer has the failure reason of the previous attempt.
     const isRetry =
-      view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
+      view.reason === "" ||
+      (view.state === "running" && view.healthy === undefined && cause !== "slow_start" && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
     const mayLackVolumeData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
@@ -368,7 +375,7 @@ function taskHint(world: World, service: Service, task: Task, { cause, hint }: O
   if (cause === "placement") return placementHint(world, service, task);
   if (cause === "node_lost")
     return `${hint}. If it is gone for good, run davit node confirm-dead ${world.state.node.get(task.nodeId ?? "")?.name}`;
-  if (cause !== "exit" && cause !== "health_check") return hint;
+  if (cause !== "exit" && cause !== "health_check" && cause !== "slow_start") return hint;
   const isLeftStoppedByPolicy =
     hasTerminated(world.state.taskStatus.get(task.id)) && !hasExhaustedRetries(world.state, task);
   if (!isLeftStoppedByPolicy || hasFailedUpdate(world, service))
@@ -452,5 +459,6 @@ function isServiceFailing(world: World, nowMs: number, service: Service, tasks: 
   if (servicesAwaiting(world.state, service).length > 0 && findFailedAttempt(world.state, service) !== undefined)
     return true;
   const liveTasks = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
-  return liveTaskProblem(world, nowMs, service, liveTasks) !== undefined;
+  const problem = liveTaskProblem(world, nowMs, service, liveTasks);
+  return problem !== undefined && (problem.cause !== "slow_start" || hasFailedUpdate(world, service));
 }

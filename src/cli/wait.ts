@@ -254,7 +254,9 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
     "timeout",
     `timed out after ${formatDuration(timeoutMs)}: ${summary || "the coordinator reported no progress"}`,
     {
-      details: pendingServices.flatMap(failureDetails),
+      details: pendingServices.flatMap((service) =>
+        failureDetails(service, (task) => hasProblem(task) || isWaiting(task)),
+      ),
       hint:
         pendingServices.length > 0 && pendingServices.every(({ state }) => state === "unplaceable")
           ? UNSCHEDULABLE_HINT
@@ -325,7 +327,7 @@ function notConvergedError(
     {
       details: [
         ...failedServices.slice(1).map((service) => ({ where: service.service, message: service.message })),
-        ...failedServices.flatMap(failureDetails),
+        ...failedServices.flatMap((service) => failureDetails(service, hasProblem)),
       ],
       hint: isUnschedulable
         ? UNSCHEDULABLE_HINT
@@ -334,11 +336,18 @@ function notConvergedError(
   );
 }
 
-function failureDetails(service: ProgressView): { readonly where: string; readonly message: string }[] {
+function failureDetails(
+  service: ProgressView,
+  isListed: (task: TaskView) => boolean,
+): { readonly where: string; readonly message: string }[] {
   return service.tasks
-    .filter((task) => hasProblem(task) && !(task.node === undefined && service.message.endsWith(task.reason)))
+    .filter((task) => isListed(task) && !(task.node === undefined && service.message.endsWith(task.reason)))
     .slice(0, MAX_LISTED_FAILURES)
     .map((task) => ({ where: `${task.name} on ${task.node ?? "no node"}`, message: describeTaskFailure(task) }));
+}
+
+function isWaiting({ state, healthy, reason }: TaskView): boolean {
+  return state === "running" && healthy === undefined && reason !== "";
 }
 
 function hasProblem(task: TaskView): boolean {

@@ -52,6 +52,8 @@ export type EngineContainer = {
   readonly finishedAtMs?: number;
   /** The result of the image's own HEALTHCHECK, if it has one. */
   readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly output: string };
+  /** The command of that check. */
+  readonly engineCheck?: { readonly argv: readonly string[]; readonly timeoutMs: number };
   readonly tty?: boolean;
   /** The host path of the log. Set only if Docker's json-file driver writes the log and does not compress it. */
   readonly logPath?: string;

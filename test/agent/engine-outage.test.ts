@@ -41,7 +41,7 @@ test.each([
   "a health check command that cannot be started counts as a failure only while Docker is running (case: the failure %s)",
   async (_, Engine, healthy) => {
     const clock = new FakeClock();
-    const prober = new Prober(createProbeRunner(new Engine(clock), clock), clock, () => {});
+    const prober = new Prober(createProbeRunner(new Engine(clock), clock), { listens: () => true }, clock, () => {});
     const health = { ...template().health, probe: { kind: "command", argv: ["true"] } } as const;
     prober.sync([{ containerId: "c1", taskId: asId("task"), address: "127.0.0.1", health }]);
     await clock.advance(20_000);

@@ -40,7 +40,7 @@ function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
       return { ok: watched.isUp, output: watched.isUp ? "" : "connection refused" };
     },
   };
-  const prober = new Prober(runner, clock, () => void watched.verdicts++);
+  const prober = new Prober(runner, { listens: () => true }, clock, () => void watched.verdicts++);
   const watched: Watched = { clock, prober, at: [], verdicts: 0, isUp };
   prober.sync([target]);
   return watched;
@@ -134,7 +134,7 @@ test("once the agent stops monitoring a container, the container is not probed a
 test("a health probe result is ignored if it arrives after the agent has stopped monitoring the container", async () => {
   const clock = new FakeClock();
   const { promise, resolve } = Promise.withResolvers<{ ok: boolean; output: string }>();
-  const prober = new Prober({ probe: () => promise }, clock, () => {});
+  const prober = new Prober({ probe: () => promise }, { listens: () => true }, clock, () => {});
   prober.sync([{ containerId: "c1", taskId: taskId(1), address: "10.210.1.10", health: HEALTH }]);
   await clock.advance(60);
   prober.sync([]);

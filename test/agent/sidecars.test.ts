@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { renderCreateBody } from "../../workers/agent/engine/create-body.ts";
 import { probeOf } from "../../workers/agent/plan/health.ts";
+import { firstRun } from "../../workers/agent/plan/transitions.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const MAIN = taskAssignmentOf(1, { serviceName: "shop_vpn", stack: "shop" });
@@ -41,7 +42,9 @@ test("a sidecar waits for its main container, and then uses that container's net
   await world.clock.advance(3_000);
   expectSharedNetwork();
   const checked = { ...SIDECAR, health: { ...SIDECAR.health, probe: { kind: "tcp", port: 80 } } } as const;
-  expect(probeOf(checked, running(2) ?? expect.fail("no container")).probe?.address).toBe(MAIN.address);
+  expect(
+    probeOf(checked, firstRun(checked.taskId, "boot-1", 0), running(2) ?? expect.fail("no container")).probe?.address,
+  ).toBe(MAIN.address);
 });
 
 test.each<[string, Partial<TaskAssignment>]>([

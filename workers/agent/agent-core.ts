@@ -158,7 +158,8 @@ export class AgentCore implements SharedSessionState {
 
   #createReconciler(ports: AgentPorts, identity: AgentIdentity): Reconciler {
     const probes = this.lightSleep?.guardProbes(ports.probes) ?? ports.probes;
-    const prober = new Prober(probes, ports.clock, () => this.#reconciler.wake());
+    const portWatcher = new PortWatcher(ports.sockets, ports.clock, () => this.#reconciler.wake());
+    const prober = new Prober(probes, portWatcher, ports.clock, () => this.#reconciler.wake());
     return new Reconciler({
       ...ports,
       ...identity,
@@ -166,7 +167,7 @@ export class AgentCore implements SharedSessionState {
       assignments: this.assignments,
       runs: this.runs,
       prober,
-      portWatcher: new PortWatcher(ports.sockets, ports.clock, () => this.#reconciler.wake()),
+      portWatcher,
       configs: this.#configs,
       secrets: this.#secrets,
       configSource: () => this.#configFetcher(),

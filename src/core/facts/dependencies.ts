@@ -12,7 +12,7 @@ import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./co
 import { deploymentKey, runsOf } from "./jobs.ts";
 import { isOfflineEdgeNode } from "./nodes.ts";
 import { isPaused } from "./rollouts.ts";
-import { hasFailed, isTaskUpToDate, isCompleted, isHealthy, isOnLostNode } from "./tasks.ts";
+import { hasFailed, isTaskUpToDate, isCompleted, isHealthy, isOnLostNode, isOverdue } from "./tasks.ts";
 
 /** A dependency that blocks a service, and the reason. */
 export type UnmetDependency = {
@@ -175,7 +175,9 @@ function checkServiceDependency(world: World, target: Service, { condition }: De
   if (replicas === 0 || isRunSkipped(target)) return undefined;
   const tasks = upToDateTasks(state, target).filter(({ desired }) => desired === "running");
   const rollout = currentRolloutOf(world, target);
-  const failedTasks = tasks.filter((task) => hasFailed(state.taskStatus.get(task.id)));
+  const failedTasks = tasks.filter(
+    ({ id }) => hasFailed(state.taskStatus.get(id)) || isOverdue(state.taskStatus.get(id)),
+  );
   const isStuck =
     (rollout !== undefined && isPaused(rollout)) || (tasks.length > 0 && failedTasks.length === tasks.length);
   switch (condition) {

@@ -124,6 +124,11 @@ export function hasFailed(status: TaskStatus | undefined): boolean {
   return (status?.state === "running" && status.healthy === false) || failedAttempts(status) > 0;
 }
 
+/** Whether the task's check keeps failing, and its agent lets it run because it has data and was never healthy. */
+export function isOverdue(status: TaskStatus | undefined): boolean {
+  return status?.state === "running" && status.healthy === undefined && status.probeAnswer !== undefined;
+}
+
 /**
  * Returns why the task's last attempt ended, until the next attempt runs. For a running task, the only possible cause is
  * a failing health check.

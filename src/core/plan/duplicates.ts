@@ -1,6 +1,7 @@
 // Decides which task to keep when a slot (one replica of a service) has several tasks. That happens after a lost node
 // came back, while a task moves to another node, or during an update. Pure.
 
+import { isOverdue } from "../facts/tasks.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { drainUntilMs, isDrainDeadlinePassed, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
@@ -148,7 +149,8 @@ function isRequestedMove({ service }: ServiceSnapshot, { original, replacement }
 function resolveRequestedMove(builder: PlanBuilder, { original, replacement }: ReplacementPair): void {
   const nodeName = builder.view.nodeName(replacement.record.nodeId);
   if (replacement.isHealthy) builder.stopGracefully(original, `rebalanced to ${nodeName}`, "rebalance");
-  else if (replacement.hasFailed) builder.stopGracefully(replacement, `it does not work on ${nodeName}`);
+  else if (replacement.hasFailed || isOverdue(replacement.status))
+    builder.stopGracefully(replacement, `it does not work on ${nodeName}`);
   else if (replacement.isCompleted)
     builder.stopGracefully(replacement, "it has completed, and the previous task still runs");
   else if (original.isCompleted) builder.stopGracefully(replacement, "the previous task has completed");

@@ -139,6 +139,7 @@ function degradedSummaryOf({ healthy, desired, asleep, problem }: ServiceView): 
   if (problem?.cause === "replacement_blocked") return "cannot replace a task";
   if (problem?.isCrashLoop === true && problem.cause === "exit") return "keeps crashing";
   if (problem?.isCrashLoop === true && problem.cause === "health_check") return "keeps failing its health check";
+  if (problem?.cause === "slow_start" && healthy === 0) return "is not healthy yet";
   // The containers of a lost node may still run.
   if (healthy === 0) return problem?.cause === "node_lost" ? "has no task on a reachable node" : "does not run";
   if (healthy < desired) return `has only ${healthy} of ${desired} healthy tasks`;

@@ -32,6 +32,8 @@ export type ContainerInspectJson = {
   readonly Config: {
     readonly Labels?: Readonly<Record<string, string>>;
     readonly Tty?: boolean;
+    readonly Shell?: readonly string[] | null;
+    readonly Healthcheck?: { readonly Test?: readonly string[] | null; readonly Timeout?: number } | null;
     /** Keyed by port and protocol: "8080/tcp". */
     readonly ExposedPorts?: Readonly<Record<string, unknown>> | null;
   };
@@ -168,7 +170,19 @@ export function readContainer(json: ContainerInspectJson): EngineContainer {
     ...optionalField("startedAtMs", startedAtMs),
     ...optionalField("finishedAtMs", finishedAtMs),
     ...optionalField("engineHealth", health),
+    ...optionalField("engineCheck", readCheck(json)),
     ...(networkNamespacePath === "" ? {} : { networkNamespacePath }),
+  };
+}
+
+const DOCKER_CHECK_TIMEOUT_MS = 30_000;
+
+function readCheck({ Config: { Healthcheck, Shell } }: ContainerInspectJson): EngineContainer["engineCheck"] {
+  const [kind, ...words] = Healthcheck?.Test ?? [];
+  if (kind !== "CMD" && kind !== "CMD-SHELL") return undefined;
+  return {
+    argv: kind === "CMD" ? words : [...(Shell ?? ["/bin/sh", "-c"]), ...words],
+    timeoutMs: (Healthcheck?.Timeout ?? 0) / NANOS_PER_MS || DOCKER_CHECK_TIMEOUT_MS,
   };
 }
 

@@ -50,6 +50,14 @@ export function isLoopback(address: string): boolean {
   return address.startsWith("127.") || address === "00000000000000000000000001000000";
 }
 
+/** Erlang's runtime opens these ports for its peers, long before a program such as RabbitMQ has started. */
+const RUNTIME_PORTS: ReadonlySet<string> = new Set(["4369/tcp", "25672/tcp"]);
+
+/** Whether the socket shows that a program has started. A database's temporary server listens at most on loopback. */
+export function isForClients({ address, port }: ListeningSocket): boolean {
+  return !isLoopback(address) && !RUNTIME_PORTS.has(port);
+}
+
 /** Reads the listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */
 export function readListeners(which: "all" | "ipv6" = "all"): readonly ListeningSocket[] {
   return TABLES.filter(({ file }) => which === "all" || file.endsWith("6")).flatMap(({ file, protocol }) => {
@@ -61,9 +69,15 @@ export function readListeners(which: "all" | "ipv6" = "all"): readonly Listening
 /** How much of a table is read if only its start is needed. This covers about 400 sockets. */
 const TABLE_HEAD_BYTES = 64 * 1024;
 
-/** Returns the listening TCP sockets in a process's network namespace, or none if the process has exited. */
-export function readListenersOfProcess(pid: number, table: "tcp" | "tcp6"): readonly ListeningSocket[] {
-  return parseListeners(tryRead(() => readTableHead(`/proc/${pid}/net/${table}`)) ?? "", "tcp");
+export const SOCKET_TABLES = ["tcp", "tcp6", "udp", "udp6"] as const;
+export type SocketTable = (typeof SOCKET_TABLES)[number];
+
+/** Returns the listening sockets in a process's network namespace, or none if the process has exited. */
+export function readListenersOfProcess(pid: number, table: SocketTable): readonly ListeningSocket[] {
+  return parseListeners(
+    tryRead(() => readTableHead(`/proc/${pid}/net/${table}`)) ?? "",
+    table.startsWith("tcp") ? "tcp" : "udp",
+  );
 }
 
 /**

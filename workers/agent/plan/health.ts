@@ -3,12 +3,45 @@
 
 import { firstProtocolWithProbe } from "../../../src/core/protocol/agent-features.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { localDataOf } from "../../../src/core/facts/task-data.ts";
+import type { HealthSpec } from "../../../src/core/model/service-spec.ts";
+import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
 import { addressOf } from "./shared-network.ts";
 import type { PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
+/** Most checks pass sooner, and need no explanation. */
+const EXPLAIN_WAIT_AFTER_MS = 10_000;
+const WAIT_REASON = "waits until its health check passes";
+
 /** Returns the probe that the agent must run for the container, if any. */
-export function probeOf(assignment: TaskAssignment, container: ObservedContainer): { readonly probe?: ProbeTarget } {
-  return isProbedByAgent(assignment) ? { probe: targetOf(assignment, container.id, container.labels) } : {};
+export function probeOf(
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+): { readonly probe?: ProbeTarget } {
+  const health = isProbedByAgent(assignment) ? assignment.health : earlyImageCheck(run, container);
+  if (health === undefined) return {};
+  return { probe: { ...targetOf(assignment, container.id, container.labels), health, pid: container.pid } };
+}
+
+/**
+ * Docker runs an image's check only after a whole interval. Until it has passed, the agent runs it too, and counts only
+ * a success. Traefik waits for Docker's own result, so an update must not stop the old task before that.
+ */
+function earlyImageCheck(
+  run: TaskRun,
+  { engineHealth, engineCheck, labels }: ObservedContainer,
+): HealthSpec | undefined {
+  if (engineHealth?.status !== "starting" || engineCheck === undefined || run.hasPassedCheck === true) return undefined;
+  if (Object.keys(labels).some((name) => name.startsWith("traefik."))) return undefined;
+  return {
+    probe: { kind: "command", argv: engineCheck.argv },
+    timeoutMs: engineCheck.timeoutMs,
+    intervalMs: MAX_CHECK_WAIT_MS,
+    startIntervalMs: DEFAULT_START_INTERVAL_MS,
+    startPeriodMs: 0,
+    retries: 1,
+  };
 }
 
 /**
@@ -39,11 +72,11 @@ export function awaitedPorts({ awaits }: TaskAssignment, container: ObservedCont
 export type Health =
   /**
    * A healthy task may have a `warning`, which describes a problem to the user. The task still receives connections.
-   * For an unhealthy task, `output` comes from the failed probe.
+   * `output` comes from the failed probe.
    */
   | { readonly kind: "healthy"; readonly warning?: string }
   | { readonly kind: "unhealthy"; readonly output: string }
-  | { readonly kind: "pending"; readonly reason?: string; readonly wakeAtMs?: number };
+  | { readonly kind: "pending"; readonly reason?: string; readonly output?: string; readonly wakeAtMs?: number };
 
 /**
  * Returns the container's health apart from its ports. A task with neither a health check nor known ports is healthy
@@ -55,22 +88,49 @@ export function evaluateHealth(
   run: TaskRun,
   container: ObservedContainer,
 ): Health {
+  const verdict = input.healthResults.get(container.id);
   if (isProbedByAgent(assignment)) {
-    const verdict = input.healthResults.get(container.id);
-    if (verdict === undefined) return { kind: "pending" };
-    return verdict.healthy ? { kind: "healthy" } : { kind: "unhealthy", output: verdict.output };
+    if (verdict === undefined) return healthBeforeResult(input, run);
+    return verdict.healthy ? { kind: "healthy" } : healthAfterFailure(assignment, run, verdict.output);
   }
   const { kind } = assignment.health.probe;
   if (kind !== "image" && kind !== "none")
     return { kind: "pending", reason: `this node's agent does not support '${kind}' health checks: run davit upgrade` };
   const engineHealth = kind === "image" ? container.engineHealth : undefined;
   if (engineHealth !== undefined) {
-    if (engineHealth.status === "starting") return { kind: "pending" };
-    return engineHealth.status === "healthy" ? { kind: "healthy" } : { kind: "unhealthy", output: engineHealth.output };
+    if (engineHealth.status === "unhealthy") return healthAfterFailure(assignment, run, engineHealth.output);
+    const hasPassed = engineHealth.status === "healthy" || verdict?.healthy === true || run.hasPassedCheck === true;
+    return hasPassed ? { kind: "healthy" } : healthBeforeResult(input, run);
   }
   return awaitedPorts(assignment, container).length > 0
     ? { kind: "healthy" }
     : healthFromUptime(input, assignment, run);
+}
+
+/** After a restart of the agent, a task keeps its status until there is a new result. */
+function healthBeforeResult({ nowMs }: PlanInput, { status }: TaskRun): Health {
+  if (status.healthy !== undefined || status.reason !== "") return { kind: "pending" };
+  const wakeAtMs = (status.startedAtMs ?? nowMs) + EXPLAIN_WAIT_AFTER_MS;
+  return nowMs < wakeAtMs ? { kind: "pending", wakeAtMs } : { kind: "pending", reason: WAIT_REASON };
+}
+
+/** A container that has never been healthy may be importing or repairing its data. A stop would leave half of it. */
+function healthAfterFailure(assignment: TaskAssignment, run: TaskRun, output: string): Health {
+  const wasHealthy = run.hasPassedCheck === true || run.status.healthy === true;
+  if (wasHealthy || !hasData(assignment, run)) return { kind: "unhealthy", output };
+  return { kind: "pending", reason: `${WAIT_REASON}, and is not restarted because it has data: ${output}`, output };
+}
+
+function hasData({ container }: TaskAssignment, { status }: TaskRun): boolean {
+  return localDataOf(container, Object.keys(status.imageVolumes ?? {})).length > 0;
+}
+
+/** Records that the check has passed, or the output of a failing check that the task waits for. */
+export function withCheckResult(run: TaskRun, health: Health): TaskRun {
+  const { probeAnswer, ...status } = run.status;
+  if (health.kind === "healthy") return run.hasPassedCheck === true ? run : { ...run, status, hasPassedCheck: true };
+  const { output = probeAnswer } = health;
+  return output === undefined || output === probeAnswer ? run : { ...run, status: { ...status, probeAnswer: output } };
 }
 
 function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Health {

@@ -8,7 +8,7 @@ import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { containerRequest } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
-import { probeOf, evaluateHealth } from "./health.ts";
+import { probeOf, evaluateHealth, withCheckResult } from "./health.ts";
 import { planPorts } from "./ports.ts";
 import { holdWaitReason } from "./plan-hold.ts";
 import { planDrain } from "./plan-drain.ts";
@@ -422,7 +422,12 @@ function planRunningContainer(
     input.nowMs,
   );
   if (resize.operation !== undefined)
-    return { run: resize.run, operations: [resize.operation], isConverged: false, ...probeOf(assignment, container) };
+    return {
+      run: resize.run,
+      operations: [resize.operation],
+      isConverged: false,
+      ...probeOf(assignment, resize.run, container),
+    };
   if (container.state === "paused") return planPaused(input, assignment, resize.run, container);
   return planHealth(input, assignment, withoutPause(resize.run), container);
 }
@@ -471,11 +476,11 @@ function planHealth(
       isConverged: false,
     };
   }
-  const { readiness, ...portPlan } = planPorts(input, assignment, run, container, health);
+  const { readiness, ...portPlan } = planPorts(input, assignment, withCheckResult(run, health), container, health);
   const planWith = (changes: Partial<TaskStatus>): TaskPlan => ({
     operations: [],
     isConverged: true,
-    ...probeOf(assignment, container),
+    ...probeOf(assignment, portPlan.run, container),
     ...portPlan,
     run: advanceRun(portPlan.run, "running", input.nowMs, changes),
   });
@@ -483,7 +488,9 @@ function planHealth(
     return planWith({ healthy: true, reason: readiness.warning ?? resizeFailureReason(assignment, run) });
   if (readiness.kind === "notListening") return planWith({ healthy: false, reason: readiness.reason });
   const plan = planWith(readiness.reason === undefined ? {} : { reason: readiness.reason });
-  return readiness.wakeAtMs === undefined ? plan : { ...plan, wakeAtMs: readiness.wakeAtMs };
+  return readiness.wakeAtMs === undefined
+    ? plan
+    : { ...plan, wakeAtMs: Math.min(readiness.wakeAtMs, plan.wakeAtMs ?? Infinity) };
 }
 
 /**

@@ -67,11 +67,12 @@ function readinessOf(
   awaited: readonly number[],
   scan: PortScan | undefined,
 ): Readiness {
-  const { sockets = [], ageMs = 0, unchangedMs = 0 } = scan ?? {};
+  const { sockets = [], ageMs = 0, unchangedMs = 0, listeningMs = 0 } = scan ?? {};
   const { healthy, reason } = run.status;
   const limitMs = neededPortsWaitMs(assignment);
   const lacking = healthy === true ? [] : missingPorts(requiredPorts(assignment, run), sockets);
-  if (lacking.length > 0 && ageMs >= limitMs) {
+  // A program that listens nowhere is still starting. The progress deadline of its update limits that.
+  if (lacking.length > 0 && listeningMs >= limitMs) {
     const advice = `If it needs more than ${formatRoundedDuration(limitMs)} to start, raise healthcheck.start_period`;
     return { kind: "notListening", reason: `${explainMissingPorts(lacking, sockets)}. ${advice}` };
   }
@@ -106,7 +107,11 @@ function startPeriodMs({ health, settleMs }: TaskAssignment): number {
 function nextLimitInMs(assignment: TaskAssignment, ports: readonly number[], scan: PortScan): number {
   if (missingPorts(ports, scan.sockets).length === 0) return Infinity;
   const ageLimitsMs = [OPTIONAL_PORTS_WAIT_MS, neededPortsWaitMs(assignment), startPeriodMs(assignment)];
-  const delaysMs = [CLOSED_AFTER_MS - scan.unchangedMs, ...ageLimitsMs.map((limitMs) => limitMs - scan.ageMs)];
+  const delaysMs = [
+    CLOSED_AFTER_MS - scan.unchangedMs,
+    neededPortsWaitMs(assignment) - (scan.listeningMs ?? Infinity),
+    ...ageLimitsMs.map((limitMs) => limitMs - scan.ageMs),
+  ];
   return Math.min(...delaysMs.filter((delayMs) => delayMs > 0));
 }
 

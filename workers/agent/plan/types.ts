@@ -60,6 +60,8 @@ export type TaskRun = {
   readonly isLeaseExpired?: true;
   /** When the agent first saw the container paused. Absent while it is not paused. */
   readonly pausedAtMs?: number;
+  /** The health check has passed in this attempt. */
+  readonly hasPassedCheck?: true;
   /** The task has listened on its `requiredPorts`. Later attempts need not. */
   readonly hasOpenedRequiredPorts?: true;
 };
@@ -287,6 +289,8 @@ export type PortScan = {
   readonly ageMs: number;
   /** How long ago one of its ports last opened or closed. */
   readonly unchangedMs: number;
+  /** How long ago the program began to listen, on whatever port. Absent until then. */
+  readonly listeningMs?: number;
 };
 
 /** A container that the agent itself must probe. */
@@ -295,6 +299,8 @@ export type ProbeTarget = {
   readonly taskId: TaskId;
   readonly address: string;
   readonly health: HealthSpec;
+  /** The process whose sockets tell when the program has started. */
+  readonly pid?: number | undefined;
 };
 
 export type AgentPlan = {

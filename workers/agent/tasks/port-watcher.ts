@@ -3,7 +3,7 @@
 
 import { deepEqual } from "../../../src/core/model/canonical.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { ListeningSocket } from "../host/listening.ts";
+import { isForClients, type ListeningSocket, SOCKET_TABLES, type SocketTable } from "../host/listening.ts";
 import { CLOSED_AFTER_MS, reachablePorts } from "../plan/ports.ts";
 import type { PortScan, PortTarget } from "../plan/types.ts";
 
@@ -14,10 +14,10 @@ const SHORT_INTERVAL_MS = 1_000;
 /** With `CLOSED_AFTER_MS`, a port that closes is reported within 30 s. */
 const INTERVAL_MS = 5_000;
 
-/** Reads the TCP sockets in the network namespace of a process. */
+/** Reads the sockets in the network namespace of a process. */
 export interface SocketReader {
   /** Takes milliseconds, because the kernel walks all connections of the host. */
-  listeners(pid: number, table: "tcp" | "tcp6"): readonly ListeningSocket[];
+  listeners(pid: number, table: SocketTable): readonly ListeningSocket[];
   /** Cheap. Changes when the number of listeners changes or a connection is refused. Undefined if unknown. */
   counters(pid: number): string | undefined;
 }
@@ -28,6 +28,7 @@ type Watch = {
   readonly startedAtMs: number;
   last?: { readonly sockets: readonly ListeningSocket[]; readonly counters: string | undefined };
   changedAtMs: number;
+  firstListenedAtMs?: number;
 };
 
 export class PortWatcher {
@@ -47,7 +48,17 @@ export class PortWatcher {
     const watch = this.#watches.get(target.containerId);
     if (watch?.last === undefined || !isSameWatch(watch.target, target)) return undefined;
     const nowMs = this.#clock.bootMs();
-    return { sockets: watch.last.sockets, ageMs: nowMs - watch.startedAtMs, unchangedMs: nowMs - watch.changedAtMs };
+    return {
+      sockets: watch.last.sockets,
+      ageMs: nowMs - watch.startedAtMs,
+      unchangedMs: nowMs - watch.changedAtMs,
+      ...(watch.firstListenedAtMs !== undefined && { listeningMs: nowMs - watch.firstListenedAtMs }),
+    };
+  }
+
+  /** Whether anything listens for clients in the network of this process now. */
+  listens(pid: number): boolean {
+    return SOCKET_TABLES.some((table) => this.#reader.listeners(pid, table).some(isForClients));
   }
 
   /** Watches these targets and no others. */
@@ -79,10 +90,12 @@ export class PortWatcher {
     const isStillOpen = counters !== undefined && last?.counters === counters && areAllOpen(target, last.sockets);
     const sockets = isStillOpen ? last.sockets : this.#readSockets(target);
     const hasChanged = last === undefined || !deepEqual(openPorts(target, last.sockets), openPorts(target, sockets));
+    const hasBegun = watch.firstListenedAtMs === undefined && hasListener(target, sockets);
+    if (hasBegun) watch.firstListenedAtMs = this.#clock.bootMs();
     watch.last = { sockets, counters };
     if (hasChanged) watch.changedAtMs = this.#clock.bootMs();
     watch.timer = this.#clock.after(this.#nextDelayMs(watch, sockets), () => this.#scan(watch));
-    if (hasChanged) this.#onChange();
+    if (hasChanged || hasBegun) this.#onChange();
   }
 
   #readSockets(target: PortTarget): readonly ListeningSocket[] {
@@ -102,6 +115,11 @@ export class PortWatcher {
 /** A watch starts over for other ports, once the health check passes, and for a container that was restarted. */
 function isSameWatch(a: PortTarget, b: Omit<PortTarget, "isAwaited">): boolean {
   return a.pid === b.pid && a.isCheckPending === b.isCheckPending && deepEqual(a.ports, b.ports);
+}
+
+/** One of the target's own ports counts on any address. */
+function hasListener({ ports }: PortTarget, sockets: readonly ListeningSocket[]): boolean {
+  return sockets.some((socket) => isForClients(socket) || ports.includes(Number.parseInt(socket.port, 10)));
 }
 
 function openPorts({ ports }: PortTarget, sockets: readonly ListeningSocket[]): readonly number[] {

@@ -2,10 +2,11 @@
 // also gets early probes at growing intervals, so a fast service becomes ready without waiting for its first regular
 // probe. Early probes can make a container healthy sooner, but not unhealthy sooner. Early failures of network probes
 // are ignored. Command probes count at most one failure per interval, as in Docker, so a slow-starting database still
-// gets its full time.
+// gets its full time. They run early only once the program listens.
 
 import type { HealthSpec } from "../../../src/core/model/service-spec.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import { nextCheckAgeMs } from "../plan/check-times.ts";
 import type { ProbeTarget, HealthResult } from "../plan/types.ts";
 
 /**
@@ -33,6 +34,8 @@ export interface ProbeRunner {
   probe(target: ProbeTarget): Promise<ProbeResult>;
 }
 
+type Sockets = { listens(pid: number): boolean };
+
 /** The probing state of one container. The container's age is counted from `probingStartedAtMs`. */
 type ProbeState = {
   readonly target: ProbeTarget;
@@ -41,18 +44,21 @@ type ProbeState = {
   failures: number;
   /** The container's age at the last failure that counted. */
   failedAtAgeMs: number;
+  probedAtAgeMs: number;
   hasSucceeded: boolean;
 };
 
 export class Prober {
   readonly #runner: ProbeRunner;
+  readonly #sockets: Sockets;
   readonly #clock: Clock;
   readonly #onVerdict: () => void;
   readonly #probeStates = new Map<string, ProbeState>();
   readonly #verdicts = new Map<string, HealthResult>();
 
-  constructor(runner: ProbeRunner, clock: Clock, onVerdict: () => void) {
+  constructor(runner: ProbeRunner, sockets: Sockets, clock: Clock, onVerdict: () => void) {
     this.#runner = runner;
+    this.#sockets = sockets;
     this.#clock = clock;
     this.#onVerdict = onVerdict;
   }
@@ -83,6 +89,7 @@ export class Prober {
       timer,
       failures: 0,
       failedAtAgeMs: 0,
+      probedAtAgeMs: 0,
       hasSucceeded: false,
     });
   }
@@ -90,13 +97,26 @@ export class Prober {
   async #runProbe(id: string): Promise<void> {
     const state = this.#probeStates.get(id);
     if (state === undefined) return;
+    const waitMs = this.#waitForProgramMs(state);
+    if (waitMs > 0) {
+      state.timer = this.#clock.after(Math.min(waitMs, this.#nextDelayMs(state)), () => void this.#runProbe(id));
+      return;
+    }
     const result = await this.#runner.probe(state.target);
     // Probing may have been stopped or restarted while this probe ran.
     if (this.#probeStates.get(id) !== state) return;
     const wasHealthy = this.#verdicts.get(id)?.healthy;
     this.#recordResult(state, result);
+    state.probedAtAgeMs = this.#ageMs(state);
     state.timer = this.#clock.after(this.#nextDelayMs(state), () => void this.#runProbe(id));
     if (this.#verdicts.get(id)?.healthy !== wasHealthy) this.#onVerdict();
+  }
+
+  /** Returns how much longer a command waits for the program to listen. */
+  #waitForProgramMs(state: ProbeState): number {
+    const { health, pid } = state.target;
+    if (state.hasSucceeded || isNetworkProbe(health) || pid === undefined || this.#sockets.listens(pid)) return 0;
+    return nextCheckAgeMs(health, state.probedAtAgeMs) - this.#ageMs(state);
   }
 
   #recordResult(state: ProbeState, result: ProbeResult): void {
