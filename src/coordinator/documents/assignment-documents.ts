@@ -8,7 +8,7 @@ import { usedConfigIds } from "../../core/facts/used-configs.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
-import { type State, versionKey } from "../../core/model/world.ts";
+import { findCluster, type State, versionKey } from "../../core/model/world.ts";
 import { routedVersionOf } from "../../core/assignments/readiness-ports.ts";
 import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
 import { nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
@@ -22,6 +22,7 @@ type CacheEntry = {
   readonly key: string;
   readonly version: ServiceVersion | undefined;
   readonly routedVersion: ServiceVersion | undefined;
+  readonly keptHostnames: unknown;
   readonly volumeFacts: readonly unknown[];
   readonly section: Section;
 };
@@ -63,17 +64,19 @@ export class AssignmentDocuments {
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const routedVersion = routedVersionOf(state, task);
     const volumeFacts = task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
+    const keptHostnames = findCluster(state)?.keptHostnames;
     const cached = this.#cache.get(task);
     if (
       cached !== undefined &&
       cached.version === version &&
       cached.routedVersion === routedVersion &&
+      cached.keptHostnames === keptHostnames &&
       cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
     )
       return cached;
     const assignment = taskAssignment(state, task);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
-    const entry = { key: taskSectionKey(task.id), version, routedVersion, volumeFacts, section };
+    const entry = { key: taskSectionKey(task.id), version, routedVersion, keptHostnames, volumeFacts, section };
     this.#cache.set(task, entry);
     return entry;
   }

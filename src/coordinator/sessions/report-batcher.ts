@@ -248,6 +248,7 @@ function shortenTexts(status: TaskStatus): TaskStatus {
   return {
     ...status,
     ...(status.imageVolumes !== undefined && { imageVolumes: Object.fromEntries(volumes.slice(0, MAX_IMAGE_VOLUMES)) }),
+    ...(status.hostname !== undefined && { hostname: truncate(status.hostname) }),
     reason: withoutQuotedArguments(truncate(status.reason)),
     ...(status.lastOutput === undefined ? {} : { lastOutput: truncate(status.lastOutput) }),
     ...(status.probeAnswer === undefined ? {} : { probeAnswer: withoutQuotedArguments(truncate(status.probeAnswer)) }),

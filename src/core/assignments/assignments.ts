@@ -3,9 +3,10 @@
 
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-volumes.ts";
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
+import { lastingHostnameOf } from "../facts/hostnames.ts";
 import { otherCopiesOf } from "../facts/other-copies.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
-import { mainServiceOf } from "../facts/sidecars.ts";
+import { mainServiceOf, sidecarsByMainId } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
 import { ownValue } from "../model/own-value.ts";
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
@@ -70,6 +71,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     task,
     withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
   );
+  const lastingHostname = lastingHostnameOf(state, task, spec, sidecarsByMainId(state).get(task.serviceId) ?? []);
   const mainService = mainServiceOf(template);
   return {
     kind: "task",
@@ -102,6 +104,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
       ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }
       : {}),
     ...(mainService === undefined ? {} : { mainService }),
+    ...(lastingHostname && { lastingHostname }),
     address: task.address,
     hostPorts: bindablePorts(task.hostPorts),
     volumes: volumesOf(state, task, task.nodeId, template),

@@ -38,6 +38,7 @@ const VERDICTS: { readonly [Field in keyof Cluster]-?: Verdict<NonNullable<Clust
   removedVolumesWithData: WRITE_ONLY,
   stagingLeftovers: WRITE_ONLY,
   unfinishedMoves: WRITE_ONLY,
+  keptHostnames: ADMINS_ONLY,
   encryption: ADMINS_ONLY,
   meshPort: ADMINS_ONLY,
   ipv6: ADMINS_ONLY,

@@ -75,6 +75,7 @@ export type TaskAssignment = {
   readonly drainMs?: number;
   /** For a sidecar: the container uses the network of this service's task in the same slot, and not `address`. */
   readonly mainService?: string;
+  readonly lastingHostname?: LastingHostname;
   readonly address: string;
   readonly hostPorts: readonly HostPort[];
   /** The volumes that the container mounts. They must exist before it is created. */
@@ -82,6 +83,9 @@ export type TaskAssignment = {
   /** The volumes of an earlier task, to use for those paths that the image declares. */
   readonly imageVolumes?: ImageVolumes;
 };
+
+/** The host name of a replica with data. Only the node knows whether the image declares any (`needsImageData`). */
+export type LastingHostname = { readonly name: string; readonly needsImageData?: true };
 
 /** TCP ports inside the container, in ascending order. Either list may be empty. */
 export type ReadinessPorts = {

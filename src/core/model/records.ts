@@ -98,6 +98,8 @@ export type Cluster = {
   readonly folderPins?: readonly FolderPin[];
   /** The same for the volumes that images declare. */
   readonly imageVolumePins?: readonly ImageVolumePin[];
+  /** The host names that replicas with data keep, oldest first. Written by the control loop. */
+  readonly keptHostnames?: readonly KeptHostname[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
   readonly stagingLeftovers?: readonly StagingLeftover[];
   readonly unfinishedMoves?: readonly UnfinishedMove[];
@@ -382,6 +384,9 @@ export type Task = {
   readonly endedAtMs?: WallMs;
 };
 
+/** `replica` is a number or, for a global service, the name of a node. */
+export type KeptHostname = { readonly service: string; readonly replica: string; readonly hostname: string };
+
 export const TASK_HISTORY_LIMIT = 5;
 
 /** Whether clients can reach a task's watched ports. A port that the task may be about to open is in neither list. */
@@ -413,6 +418,8 @@ export type TaskStatus = {
   /** When this attempt's container started, by the agent's wall clock. */
   readonly startedAtMs?: WallMs;
   readonly containerId?: string;
+  /** Set with `startedAtMs` if the container has its replica's lasting host name. */
+  readonly hostname?: string;
   /** Set once a container has run with such volumes. Agents before davit 0.4.0 omit it. */
   readonly imageVolumes?: ImageVolumes;
   readonly imageDigest?: string;

@@ -18,7 +18,7 @@ import {
 import { missingPerReplicaVolumes, volumeNames } from "../facts/per-replica-volumes.ts";
 import { type RemovedNeed, removedNeedOf } from "../facts/removed-needs.ts";
 import { hasEverStarted, lastGoodVersion } from "../facts/rollouts.ts";
-import { sidecarsByMainId } from "../facts/sidecars.ts";
+import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import {
   taskReplacementDelayMs,
@@ -589,9 +589,13 @@ export class ClusterView {
       ?.reason;
   }
 
-  hasSidecars({ id }: Service): boolean {
+  hasSidecars(service: Service): boolean {
+    return this.sidecarsOf(service).length > 0;
+  }
+
+  sidecarsOf({ id }: Service): readonly Sidecar[] {
     this.#sidecarsByMainId ??= sidecarsByMainId(this.#world.state);
-    return this.#sidecarsByMainId.has(id);
+    return this.#sidecarsByMainId.get(id) ?? [];
   }
 
   /**

@@ -20,11 +20,11 @@ export function describeStep(step: Step, state: State): string {
     case "start":
       return `start ${taskNameById(step.taskId, state)}, which is prepared${step.after === undefined ? "" : ", once its predecessor has stopped"}`;
     case "wait":
-      return step.reason === ""
-        ? `${taskNameById(step.taskId, state)} does not wait any more`
-        : `${taskNameById(step.taskId, state)} waits: ${step.reason}`;
+      return `${taskNameById(step.taskId, state)} ${step.reason === "" ? "does not wait any more" : `waits: ${step.reason}`}`;
     case "resize":
       return `change the limits of ${taskNameById(step.taskId, state)} in place, to those of version ${step.version}`;
+    case "keepHostnames":
+      return `keep the host names of ${step.names.map(({ service, replica }) => `${service}.${replica}`).join(", ")}`;
     case "pinImageVolumes":
     case "pinFolders":
       return `note the data of ${step.pins.map((pin) => `${pin.service}.${pin.slot} on ${pin.nodeName}`).join(", ")}`;
@@ -142,6 +142,7 @@ export function stepToEvent(step: Step, state: State): EventDraft | undefined {
     case "removeRun":
     case "progress":
     case "setWeight":
+    case "keepHostnames":
     case "pinImageVolumes":
     case "pinFolders":
     case "pin":

@@ -14,6 +14,7 @@ import { isJobMode } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { ClusterView, type UpToDateUntil } from "./cluster-view.ts";
 import { changedFolderPins } from "./folder-pins.ts";
+import { hostnamesToKeep } from "./kept-hostnames.ts";
 import { planJob } from "./jobs/job.ts";
 import {
   releaseAddresses,
@@ -114,9 +115,11 @@ function planServices(
         const snapshot = view.snapshotOf(service, tasks);
         const pins = changedFolderPins(world.state, snapshot);
         const imagePins = changedImageVolumePins(world.state, snapshot);
+        const names = hostnamesToKeep(world.state, snapshot, view.sidecarsOf(service));
         // The service's other steps follow in the next plan, whose placements see the pins.
         if (pins.length > 0) steps.push({ kind: "pinFolders", pins });
         else if (imagePins.length > 0) steps.push({ kind: "pinImageVolumes", pins: imagePins });
+        else if (names.length > 0) steps.push({ kind: "keepHostnames", names });
         else planService(builder, snapshot, nextRunTime);
       });
       if (upToDateUntil !== undefined && steps.length === stepCountBefore)

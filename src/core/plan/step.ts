@@ -11,6 +11,7 @@ import type {
   Change,
   GenericResourceIds,
   HostPort,
+  KeptHostname,
   RecordKind,
   Service,
   StopCause,
@@ -27,6 +28,7 @@ import { saveImageVolumePins } from "./image-volume-pins.ts";
 import { makeCurrent, type Placer } from "../volumes/make-current.ts";
 import { pinOf } from "../facts/copies.ts";
 import { putPin } from "../volumes/copy-list.ts";
+import { saveKeptHostnames } from "./kept-hostnames.ts";
 
 export type Step =
   /** Creates a task, placed or waiting. `volumes` are the per-replica volumes that are created with it. */
@@ -65,6 +67,7 @@ export type Step =
   | { readonly kind: "pin"; readonly volumeId: VolumeId; readonly nodeId: NodeId; readonly by: Placer }
   /** Notes where replicas write to folders of their hosts. */
   | { readonly kind: "pinFolders"; readonly pins: readonly FolderPin[] }
+  | { readonly kind: "keepHostnames"; readonly names: readonly KeptHostname[] }
   | { readonly kind: "pinImageVolumes"; readonly pins: readonly ImageVolumePin[] }
   /** First phase of a stop: removes the task from the routes. */
   | {
@@ -164,6 +167,8 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
       return editTask(state, step.taskId, taskEditOf(step));
     case "pin":
       return pinVolume(step, state);
+    case "keepHostnames":
+      return saveKeptHostnames(state, step.names);
     case "pinImageVolumes":
       return saveImageVolumePins(state, step.pins);
     case "pinFolders":
@@ -186,12 +191,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "saveMoves":
       return saveMoves(step);
     case "removeServiceRecords":
-      return [
-        ...deleteAll("rollout", [step.serviceId]),
-        ...deleteAll("serviceVersion", step.versions),
-        ...deleteAll("job", [step.serviceId]),
-        ...deleteAll("run", step.runs),
-      ];
+      return removeServiceRecords(step);
     case "job":
       return [{ op: "put", kind: "job", record: step.job }];
     case "run":
@@ -209,6 +209,15 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     default:
       return assertNever(step);
   }
+}
+
+function removeServiceRecords(step: Extract<Step, { kind: "removeServiceRecords" }>): readonly Change[] {
+  return [
+    ...deleteAll("rollout", [step.serviceId]),
+    ...deleteAll("serviceVersion", step.versions),
+    ...deleteAll("job", [step.serviceId]),
+    ...deleteAll("run", step.runs),
+  ];
 }
 
 function saveMoves(step: Extract<Step, { kind: "saveMoves" }>): readonly Change[] {

@@ -1,6 +1,8 @@
 // Builds the name and labels of the container for one attempt (one run) of a task. The labels let the agent identify
 // its containers even if it has lost its state.
 
+import { hostnameFor } from "../../../src/core/facts/hostnames.ts";
+import { optionalField } from "../../../src/core/model/optional-field.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { gatewayOf } from "../network/network-view.ts";
@@ -8,9 +10,14 @@ import { LIMITS_LABEL, limitsKey } from "./resize.ts";
 import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";
 
+export const HOSTNAME_LABEL = "davit.hostname";
+
 /** Returns the request that creates the container for one attempt. */
 export function containerRequest(input: PlanInput, assignment: TaskAssignment, attempt: number): ContainerRequest {
   const main = findMain(input, assignment);
+  const { container, lastingHostname } = assignment;
+  const image = input.images.get(container.image);
+  const hostname = hostnameFor(lastingHostname, container, image?.kind === "present" ? image.volumes : []);
   return {
     name: containerName(assignment, input.node?.nodeName ?? "node", attempt),
     labels: {
@@ -27,6 +34,7 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
       ...(assignment.isOneOff === true ? { "davit.one-off": "1" } : {}),
       "davit.version": String(assignment.specVersion),
       "davit.attempt": String(attempt),
+      ...optionalField(HOSTNAME_LABEL, hostname),
       [ADDRESS_LABEL]: assignment.address,
       ...(main && { [MAIN_CONTAINER_LABEL]: main.container.id, [MAIN_ADDRESS_LABEL]: main.task.address }),
       [LIMITS_LABEL]: limitsKey(assignment.resources),
@@ -34,7 +42,7 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
         ? {}
         : { "davit.ports": assignment.hostPorts.map((port) => `${port.published}/${port.protocol}`).join(",") }),
     },
-    task: assignment,
+    task: hostname === undefined ? assignment : { ...assignment, container: { ...container, hostname } },
     network: BRIDGE,
     ...(input.node && { nameServer: gatewayOf(input.node.subnet) }),
     ...(main && { main: { containerId: main.container.id, task: main.task } }),

@@ -6,7 +6,8 @@ import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { containerRequest } from "./container-request.ts";
+import { optionalField } from "../../../src/core/model/optional-field.ts";
+import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth, withCheckResult } from "./health.ts";
 import { planPorts } from "./ports.ts";
@@ -395,6 +396,7 @@ function planRunningContainer(
 ): TaskPlan {
   const startFields: Partial<TaskStatus> = {
     containerId: container.id,
+    ...optionalField("hostname", container.labels[HOSTNAME_LABEL]),
     startedAtMs: container.startedAtMs ?? previousRun.status.startedAtMs ?? input.nowMs,
   };
   const hasJustStarted = previousRun.status.state !== "running";

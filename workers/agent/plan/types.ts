@@ -99,6 +99,8 @@ export type ImageInspection =
       readonly kind: "present";
       readonly digest?: string;
       readonly hasHealthCheck: boolean;
+      /** The paths that the image declares with VOLUME. */
+      readonly volumes?: readonly string[];
       readonly pulledAtMs?: number;
     }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number; readonly cause?: TaskFailureCause };

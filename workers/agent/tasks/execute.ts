@@ -256,6 +256,7 @@ async function inspectImage(context: ExecuteContext, reference: string, pulledAt
   return {
     kind: "present",
     hasHealthCheck: image.hasHealthCheck,
+    ...optionalField("volumes", image.volumes),
     ...digest,
     ...optionalField("pulledAtMs", pulledAtMs),
   };
