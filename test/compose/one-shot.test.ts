@@ -36,3 +36,13 @@ test("a service gets no warning about a missing restart policy if another servic
     [],
   );
 });
+
+test.each([
+  ["", "pause"],
+  ["restart: on-failure", "continue"],
+  ["restart: on-failure, deploy: {update_config: {failure_action: rollback}}", "rollback"],
+])("a migration with {%s} has the failure action %s", (keys, action) => {
+  const app = "app: {image: app, depends_on: {migrate: {condition: service_completed_successfully}}}";
+  const loaded = load(`services:\n  migrate: {image: app, ${keys}}\n  ${app}`);
+  expect(services(loaded)["migrate"]?.update.failureAction).toBe(action);
+});

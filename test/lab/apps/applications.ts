@@ -19,7 +19,7 @@ export type Application = {
   readonly afterDeploy?: (project: Project) => Promise<unknown>;
   /** Its programs look for each other after their start, which no platform can wait for. */
   readonly findsPeersLate?: true;
-  /** Its file names no version, so that an update changes nothing. */
+  /** Its file names no version, so that an update may change nothing. */
   readonly hasOneVersion?: true;
   /** davit needs a change of the file. The deployment must say so, and all must work after that change. */
   readonly change?: { readonly told: RegExp; readonly edits: readonly (readonly [before: string, after: string])[] };
@@ -227,6 +227,31 @@ const slowMigration: Application = {
   },
 };
 
+const GUEST = ["-u", "guest:guest"];
+
+const rabbitmq: Application = {
+  hasOneVersion: true,
+  // Its check passes while it is still starting.
+  findsPeersLate: true,
+  store: (project, word) =>
+    project.get(8_040, `/api/queues/%2F/${word}`, ...GUEST, "-X", "PUT", "-d", '{"durable":true}'),
+  ask: async (project, words) => {
+    const queues = await project.get(8_040, "/api/queues", ...GUEST);
+    for (const word of words) expect(queues).toContain(`"name":"${word}"`);
+  },
+};
+
+const PSQL = "psql -h 127.0.0.1 -U app -Atc";
+
+/** The table is the last thing that the init script creates. */
+const postgres: Application = {
+  store: (project, word) => project.exec("db", `${PSQL} "insert into orders values ('${word}')"`),
+  ask: async (project, words) => {
+    const rows = await project.exec("db", `${PSQL} "select * from orders"`);
+    for (const word of words) expect(rows).toContain(word);
+  },
+};
+
 export const APPLICATIONS: Readonly<Record<string, Application>> = {
   // The slow ones come first, so that the others run beside them.
   "sentinel-two-addresses": sentinel,
@@ -235,6 +260,8 @@ export const APPLICATIONS: Readonly<Record<string, Application>> = {
     ...greets(8_020, "/hi"),
     change: { told: /Correct .*healthcheck\.test/, edits: [["wget, -q, --spider", "curl, -f"]] },
   },
+  rabbitmq,
+  "postgres-init": postgres,
   wp: wordpress,
   migrate: {
     ask: async (project) => {
@@ -253,11 +280,6 @@ export const APPLICATIONS: Readonly<Record<string, Application>> = {
   },
   "completed-but-crashing": {
     hasOneVersion: true,
-    // davit's command stops waiting after the third failure. The application must start all the same.
-    beforeDeploy: async (project) => {
-      await project.run("deploy");
-      await eventually(() => project.exec("app", "true"));
-    },
     ask: async (project) => expect(await project.exec("app", "wget -qO- 127.0.0.1:8080")).toContain("version=v1"),
     afterDeploy: async (project) => expect((await project.run("status")).stdout).not.toMatch(/crashing.migrate/),
   },

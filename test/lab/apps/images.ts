@@ -36,6 +36,20 @@ const IMAGES: Readonly<Record<string, Image>> = {
     ports: ["6379/tcp"],
     volumes: ["/data"],
   },
+  postgres: {
+    layers: ["postgres"],
+    entrypoint: ["start-postgres"],
+    command: ["postgres"],
+    ports: ["5432/tcp"],
+    volumes: ["/var/lib/postgresql/data"],
+  },
+  rabbitmq: {
+    layers: ["rabbitmq"],
+    entrypoint: ["start-rabbitmq"],
+    command: ["rabbitmq-server"],
+    ports: ["4369/tcp", "5672/tcp", "15672/tcp", "25672/tcp"],
+    volumes: ["/var/lib/rabbitmq"],
+  },
   etcd: { layers: ["etcd"], command: ["etcd"], ports: ["2379/tcp", "2380/tcp"] },
   mosquitto: {
     layers: ["mosquitto"],

@@ -78,7 +78,7 @@ export class Project {
   }
 
   async deploy(version: number): Promise<void> {
-    this.setVariables(`V=${version}`);
+    this.setVariables(`V=${version}`, `${this.platform.name.toUpperCase()}_V=${version}`);
     await this.must("deploy");
     this.version = version;
   }
