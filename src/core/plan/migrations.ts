@@ -4,7 +4,7 @@
 import type { StartCause, Task } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import type { ServiceSnapshot } from "./service-snapshot.ts";
+import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 
 /** Half a minute with the default delays, for a database that starts at the same time. */
 const RESTARTS_AT_START = 5;
@@ -39,4 +39,9 @@ export function runningMigrationReason(view: ClusterView, { service, tasks }: Se
   );
   if (task === undefined || service.isRollback || !view.mustComplete(service)) return undefined;
   return `waiting until the earlier run of ${view.taskName(task.record)} has ended; if it hangs, stop the service and deploy again`;
+}
+
+/** Whether the task is a migration without attempts left. It does not run elsewhere while its node is away. */
+export function awaitsNextDeployment({ record, status }: EvaluatedTask): boolean {
+  return record.maxRestarts !== undefined && status?.state === "failed" && status.exhausted;
 }

@@ -20,6 +20,7 @@ import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
 import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
 import { nodesSharingOutage, reasonToStayOnEdgeNode } from "./lost-edge-tasks.ts";
+import { awaitsNextDeployment } from "./migrations.ts";
 import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
 import type { NewTask, PlanBuilder } from "./plan-builder.ts";
 import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
@@ -37,7 +38,9 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
   );
   const tasksWithExpiredLease = unstoppedTasks.filter((task) => stopIfLeaseExpired(builder, snapshot, task));
   const remainingTasks = unstoppedTasks.filter((task) => !tasksWithExpiredLease.includes(task));
-  const lostTasks = remainingTasks.filter((task) => task.isOnLostNode && !task.isCompleted);
+  const lostTasks = remainingTasks.filter(
+    (task) => task.isOnLostNode && !task.isCompleted && !awaitsNextDeployment(task),
+  );
   const reachableTasks = remainingTasks.filter((task) => !lostTasks.includes(task));
   const replaceableTasks = lostTasks.filter((task) => !waitsForLostNode(builder, snapshot, task));
   if (replaceableTasks.length < lostTasks.length && reachableTasks.length === 0) return;
@@ -383,7 +386,7 @@ function planMove(
 ): string {
   const { view } = builder;
   // A completed task is not run again elsewhere.
-  if (task.isCompleted) return "";
+  if (task.isCompleted || (task.isOnShuttingDownNode && awaitsNextDeployment(task))) return "";
   const reason = reasonToMove(view, task);
   if (reason === undefined) {
     const earlierFailures = recentFailures(slot.ended, task.record.specVersion);

@@ -332,6 +332,9 @@ describe("the restarts of a migration", () => {
     expect(world.progressOf("migrate")).toMatchObject({ done: false, isRetrying: true });
     report(world, "migrate", FAILURE);
     expect([world.images("migrate"), world.progressOf("app")]).toMatchObject([[], FAILED]);
+    world.lose(world.live(world.idOf("migrate"))[0]?.nodeId ?? expect.fail());
+    world.run(20_000);
+    expect(world.images("migrate")).toEqual([]);
     world.deployStack([spec, app(2)]);
     expect(world.images("migrate")).toEqual(["migrate:2"]);
   });
