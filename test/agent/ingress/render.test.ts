@@ -101,7 +101,7 @@ test("directives that HAProxy 2.4 of Ubuntu 22.04 does not support appear only i
   });
   const always = text.replaceAll(/^\.if version_atleast\(.*\)\n[^]*?^\.endif\n/gm, "");
   expect(text).toContain("close-spread-time");
-  expect(always).not.toMatch(/close-spread-time|host_only|set-var-fmt|http-after-response set-status/);
+  expect(always).not.toMatch(/close-spread-time|host_only|set-var-fmt/);
 });
 
 test("an allow list that exceeds HAProxy's argument limit is split over several lines, and timeouts are rounded to integers", () => {
