@@ -81,7 +81,7 @@ export class LocalProxy {
         .replaceAll(/\/var\/lib\/davit\/ingress(\/certificates(?=\/))?|\/run\/davit-ingress/g, this.directory)
         .replaceAll(/ (user|group) haproxy/g, "")
         // A route becomes busy by the number of its writes, however slow this machine is.
-        .replace("expire 2s store http_req_rate(1s)", "expire 1h store http_req_rate(1h)")
+        .replaceAll("expire 2s store http_req_rate(1s)", "expire 1h store http_req_rate(1h)")
         .replaceAll("bind :", `bind ${PROXY_ADDRESS}:`);
       writeFileSync(join(this.#root, this.directory, name.replace("certificates/", "")), localText);
     }

@@ -7,6 +7,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { constants, gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { IngressSpec, TrustedProxies } from "../../../src/core/model/ingress.ts";
+import { parseAccessLine } from "../../../workers/agent/network/ingress/access-log.ts";
 import { BUSY_WRITES_PER_SECOND } from "../../../workers/agent/network/ingress/render-second-pass.ts";
 import { route } from "../../agent/ingress/controller-fixture.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
@@ -34,6 +35,7 @@ function answer(socket: Socket, head: string): void {
   const path = head.split(/[ ?]/)[1];
   if (path === "/close") socket.end();
   else if (path === "/reset") socket.resetAndDestroy();
+  else if (path === "/502") socket.write("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n");
   else if (path === "/stream")
     socket.write(`${ok}Transfer-Encoding: chunked\r\n\r\n${LINE.length.toString(16)}\r\n${LINE}\r\n`);
   else socket.write(`${ok}Content-Length: ${head.length}\r\n\r\n${head}`);
@@ -50,7 +52,8 @@ async function startTask() {
       if (body === undefined || body.length < Number(/content-length: (\d+)/.exec(head)?.[1] ?? 0)) return;
       requests.push({ head, isFirst });
       [unread, isFirst] = ["", false];
-      answer(socket, head);
+      if (head.includes(" /once ") && requests.at(-2)?.head !== head) socket.end();
+      else answer(socket, head);
     });
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -103,6 +106,38 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
       expect(await usesSharedConnection(`/close?${"x".repeat(13_000)}`, 4_096)).toBe(false);
     },
   );
+
+  test.each([
+    ["--http1.1", {}],
+    ["--http2", { errorPages: { "502": "sorry" } }],
+    ["--http2", { compress: true, accessLog: true }],
+  ])("a read that its task leaves unanswered is repeated once (%s, %j)", async (version, options) => {
+    const { requests } = await start([{ tls: "internal", ...options }]);
+    const get = (path: string) => [version, "--compressed", `https://a.test${path}`];
+    for (const earlier of [[], [get("/[1-4]")]]) {
+      const results = [];
+      for (const path of ["/close", "/reset", "/once", "/502"]) {
+        const status = statusesOf(await curl(...earlier, get(path))).at(-1);
+        results.push(`${status} after ${requests.splice(0).filter(({ head }) => head.includes(` ${path} `)).length}`);
+      }
+      expect(results).toEqual(["502 after 2", "502 after 2", "200 after 2", "502 after 1"]);
+    }
+  });
+
+  test("a read that is too large to be repeated gets 502", async () => {
+    const { requests } = await start([{}]);
+    const output = await curl(["-XGET", "-d", "x".repeat(20_000), "http://a.test/close"]);
+    expect([statusesOf(output), requests.length]).toEqual([["502"], 1]);
+  });
+
+  test("the access log has a line for each delivery of a read", async () => {
+    const { proxy } = await start([{ accessLog: true }]);
+    await curl(["http://a.test/once", "http://a.test/last"]);
+    await waitUntil("the reads are logged", 10_000, () => proxy.log.includes("/last"));
+    const entries = proxy.log.split("\n").map((line) => JSON.stringify({ MESSAGE: line, __REALTIME_TIMESTAMP: 0 }));
+    const shown = entries.map((entry) => parseAccessLine(entry, "web")?.text).join();
+    expect(shown.match(/(?<=\/once HTTP\S+ )\d+/g)).toEqual(["502", "200"]);
+  });
 
   test("two clients on one connection of a trusted balancer have their own limits, rules and log lines, also for a POST", async () => {
     const { proxy } = await start(

@@ -5,6 +5,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { INGRESS_UNIT } from "./proxy-unit.ts";
+import { UNANSWERED_STATUS } from "./render-second-pass.ts";
 
 /** One request. */
 export type AccessLine = {
@@ -49,7 +50,8 @@ export function parseAccessLine(
   const { MESSAGE: message, __REALTIME_TIMESTAMP: micros, __CURSOR: cursor } = entry;
   const match = typeof message === "string" ? LINE_PATTERN.exec(message) : null;
   if (match === null || match[2] !== service) return undefined;
-  const [, client, , host, request, status, bytes, firstByte, totalTime, server] = match;
+  const [, client, , host, request, loggedStatus, bytes, firstByte, totalTime, server] = match;
+  const status = Number(loggedStatus) === UNANSWERED_STATUS && firstByte === "-1" ? "502" : loggedStatus;
   const times = `${formatMs(firstByte)}/${formatMs(totalTime)} ms`;
   const upstream = /^[\d.]+:\d+$/.test(server ?? "") ? server : "no container";
   return {

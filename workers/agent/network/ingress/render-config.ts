@@ -17,6 +17,7 @@ import {
 import { renderClientHeaders, renderTrust } from "./render-client.ts";
 import {
   CLOSE_AFTER_RESPONSE,
+  COUNT_REQUEST,
   INTERNAL_HOP_TIMEOUT,
   renderBackendChoice,
   renderSecondPass,
@@ -60,7 +61,7 @@ const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirecto
 const MAX_WORKER_RELOADS = 80;
 /**
  * An overloaded task drops new connections, and looks like a dead one. Many short attempts wait for the former, and
- * still leave the latter after a second.
+ * still leave the latter after a second. They are attempts to connect: render-second-pass.ts repeats requests.
  */
 const RETRIES = 14;
 /**
@@ -107,7 +108,7 @@ defaults
   option http-keep-alive
   option redispatch 1
   retries ${RETRIES}
-  retry-on conn-failure empty-response
+  retry-on conn-failure
   balance random
   timeout connect 1s
   timeout client 60s
@@ -122,7 +123,7 @@ ${renderBinds(80, hasIpv6)}
 ${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${indented(renderTrust(trusted))}${renderHealthCheck(runtimeDirectory)}
 ${indented(renderClientHeaders(trusted))}  http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
-${renderRouteRules(routesMapPath, isLogged, IS_PLAIN_READ)}
+${renderRouteRules(routesMapPath, isLogged, IS_PLAIN_READ, [COUNT_REQUEST])}
 ${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r } !{ req.hdr(x-forwarded-proto) -m str https }
 ${renderBackendChoice(isLogged)}
 
@@ -152,8 +153,13 @@ function renderProcessSettings(signature: string | undefined): string {
  * Renders the rules with which both passes find a request's route, and log the request if the route asks for it.
  * Requests that meet `isDone` after the first lookup skip the frontend's remaining rules, unless some route is logged.
  */
-function renderRouteRules(routesMapPath: string, isLogged: boolean, isDone: string): string {
-  const lookup = renderRouteLookup(routesMapPath, isLogged, isDone);
+function renderRouteRules(
+  routesMapPath: string,
+  isLogged: boolean,
+  isDone: string,
+  afterLookup: readonly string[] = [],
+): string {
+  const lookup = renderRouteLookup(routesMapPath, isLogged, isDone, afterLookup);
   if (!isLogged) return `  no log\n${lookup}`;
   return `${LOG_FORMAT}
   http-request set-var(txn.client) ${CLIENT_ADDRESS}
@@ -175,13 +181,18 @@ function renderBinds(port: number, hasIpv6: boolean, options = ""): string {
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
  * could bypass the route's password. With access logging, the host variable is always set.
  */
-function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean, isDone: string): string {
+function renderRouteLookup(
+  routesMapPath: string,
+  hasAccessLog: boolean,
+  isDone: string,
+  afterLookup: readonly string[],
+): string {
   const unlessFound = `unless ${HAS_ROUTE}`;
   return `  http-request deny deny_status 400 if { hdr(host) -m sub / }
   http-request deny deny_status 400 if { path_sub % } !{ path,url_dec -m found }
   http-request deny deny_status 400 if { path_sub /. %2 } { path,url_dec -m reg (^|/)[.][.]?(/|$) }
   http-request set-var(txn.route) base,concat(/),map_beg(${routesMapPath}) unless { base_sub % // }
-${hasAccessLog ? "" : `  http-request allow if ${isDone}\n`}  http-request set-var(txn.host) hdr(host),field(1,:),lower,rtrim(.)${hasAccessLog ? "" : ` ${unlessFound}`}
+${indented(afterLookup)}${hasAccessLog ? "" : `  http-request allow if ${isDone}\n`}  http-request set-var(txn.host) hdr(host),field(1,:),lower,rtrim(.)${hasAccessLog ? "" : ` ${unlessFound}`}
   http-request set-var(txn.path) path,url_dec,regsub(//+,/,g) ${unlessFound}
   http-request set-var(txn.route) var(txn.host),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
   http-request set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}

@@ -3,6 +3,9 @@
 // If a task closes a kept connection without an answer, HAProxy closes the client's too, or sends REFUSED_STREAM, and
 // clients then repeat even a POST. No setting changes that, but a second pass turns it into status 502. The pass also
 // lets an old worker hand its requests to the new one, and keeps old versions from compressing streams.
+//
+// HAProxy has one counter for attempts to connect and for repeats of a delivered request. So reads pass twice too: the
+// second pass connects many times, and the first repeats once. A request that crashes its task then reaches only two.
 
 import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
 import { COMPRESSION, FAILED_SOCKET, FLUSHES_COMPRESSION, ROUTE_HAS_FLAG } from "./render-backend.ts";
@@ -10,7 +13,15 @@ import { COMPRESSION, FAILED_SOCKET, FLUSHES_COMPRESSION, ROUTE_HAS_FLAG } from 
 const WRITES_BACKEND = "davit-writes";
 const BUSY_BACKEND = "davit-busy-writes";
 const COMPRESS_BACKEND = "davit-compress";
-export const SECOND_PASS_BACKENDS: readonly string[] = [WRITES_BACKEND, BUSY_BACKEND, COMPRESS_BACKEND];
+const DELAY_BACKEND = "davit-delay";
+const READS_BACKEND = "davit-reads";
+export const SECOND_PASS_BACKENDS: readonly string[] = [
+  READS_BACKEND,
+  DELAY_BACKEND,
+  WRITES_BACKEND,
+  BUSY_BACKEND,
+  COMPRESS_BACKEND,
+];
 /** The largest timeout that HAProxy accepts, so an internal hop never closes an idle connection first. */
 export const INTERNAL_HOP_TIMEOUT = "24d";
 /**
@@ -18,6 +29,17 @@ export const INTERNAL_HOP_TIMEOUT = "24d";
  * for being idle just as a write is sent.
  */
 export const BUSY_WRITES_PER_SECOND = 100;
+/** Above this rate, a route's reads go directly to a task and are not repeated, because the pass would slow them. */
+const MAX_REPEATABLE_PER_SECOND = 5_000;
+export const COUNT_REQUEST = `http-request track-sc2 var(txn.route) table ${READS_BACKEND}`;
+/** WebSockets and event streams would hold three more sockets for long, and their clients connect again themselves. */
+const IS_REPEATABLE =
+  "{ method GET HEAD OPTIONS } !{ req.hdr(upgrade) -m found } !{ req.fhdr(accept) -m str text/event-stream }";
+/** With this status, the second pass asks for a repeat. With 502, a task's own answer would be repeated too. */
+export const UNANSWERED_STATUS = 501;
+const UNANSWERED_HEADER = "davit-unanswered";
+/** A process that ends may close its listening socket last, and would swallow an immediate repeat. */
+const REPEAT_DELAY = "100ms";
 /** For HTTP frontends: an old worker closes a kept connection after a response, when no request can be on its way. */
 export const CLOSE_AFTER_RESPONSE = `.if version_atleast(2.6)
   option idle-close-on-response
@@ -43,8 +65,8 @@ export function renderBackendChoice(isLogged: boolean): string {
 .else
   http-request set-var(txn.pass) str(${COMPRESS_BACKEND}) if { ${ROUTE_HAS_FLAG} +z } { req.hdr(accept-encoding) -m sub gzip }
 .endif
-  http-request disable-l7-retry unless { method GET HEAD OPTIONS } || { var(txn.pass) -m str ${BUSY_BACKEND} }
 ${isLogged ? "  http-request set-log-level silent if has_pass\n" : ""}  use_backend %[var(txn.pass)] if has_pass
+  use_backend ${READS_BACKEND} if !{ sc_http_req_rate(2) gt ${MAX_REPEATABLE_PER_SECOND} } ${IS_REPEATABLE} !is_dashboard
   use_backend %[var(txn.route),field(1,|)]`;
 }
 
@@ -53,12 +75,13 @@ ${isLogged ? "  http-request set-log-level silent if has_pass\n" : ""}  use_back
  * to the sockets, because that frontend believes X-Forwarded-For.
  *
  * Busy writes use kept connections. If one closes, HAProxy retries at the only server with a weight, which answers 502
- * and reaches no task. A stream is hidden from compression by a prefix of its type, because HAProxy decides before it
- * runs the rules of the same pass.
+ * and reaches no task. A read is repeated in the same way, at a server that does. A stream is hidden from compression
+ * by a prefix of its type, because HAProxy decides before it runs the rules of the same pass.
  */
 export function renderSecondPass(runtimeDirectory: string, routeRules: string): string {
   const socket = (name: string): string => `unix@${runtimeDirectory}/${name}.sock`;
   const bind = (name: string): string => `bind ${socket(name)} name ${name} mode 600 user haproxy`;
+  const isUnanswered = "{ status 502 } { so_name -m str reads } !{ var(txn.answered) -m found }";
   return `${renderFreshBackend(WRITES_BACKEND, socket("writes"))}
 
 ${renderFreshBackend(COMPRESS_BACKEND, socket("compress"))}
@@ -68,23 +91,49 @@ ${renderFreshBackend(COMPRESS_BACKEND, socket("compress"))}
 backend ${BUSY_BACKEND}
   stick-table type string len 32 size 10k expire 2s store http_req_rate(1s)
   option http-buffer-request
+  retry-on conn-failure empty-response
   timeout http-request 60s
   timeout server ${INTERNAL_HOP_TIMEOUT}
   use-server kept if TRUE
   server kept ${socket("kept")} weight 0
   server failed ${socket(FAILED_SOCKET)} pool-max-conn 0
 
+backend ${READS_BACKEND}
+  stick-table type string len 32 size 10k expire 2s store http_req_rate(1s)
+  retries 1
+  retry-on conn-failure empty-response ${UNANSWERED_STATUS}
+  timeout server ${INTERNAL_HOP_TIMEOUT}
+  http-request set-log-level silent
+  http-response set-status 502 if { status ${UNANSWERED_STATUS} } { res.hdr(${UNANSWERED_HEADER}) -m found }
+  use-server first if TRUE
+  server first ${socket("reads")} weight 0
+  server repeat ${socket("delay")} pool-max-conn 0
+
+listen ${DELAY_BACKEND}
+  mode tcp
+  no log
+  ${bind("delay")}
+  timeout client ${INTERNAL_HOP_TIMEOUT}
+  timeout server ${INTERNAL_HOP_TIMEOUT}
+  tcp-request inspect-delay ${REPEAT_DELAY}
+  tcp-request content accept if WAIT_END
+  server repeat ${socket("kept")}
+
 frontend ${WRITES_BACKEND}-in
 ${CLOSE_AFTER_RESPONSE}
   ${bind("writes")} accept-proxy
   ${bind("compress")} accept-proxy
   ${bind("kept")}
+  ${bind("reads")}
   ${bind(FAILED_SOCKET)}
   timeout client ${INTERNAL_HOP_TIMEOUT}
   timeout http-keep-alive ${INTERNAL_HOP_TIMEOUT}
-  http-request disable-l7-retry unless { method GET HEAD OPTIONS }
 ${routeRules}
   http-response replace-header Content-Type (.*) stream:\\1 if { so_name -m str compress } !{ res.hdr(content-length) -m found }
+  http-response set-var(txn.answered) bool(1) if { status 502 }
+  http-after-response set-header ${UNANSWERED_HEADER} 1 if ${isUnanswered}
+  http-after-response set-status ${UNANSWERED_STATUS} if ${isUnanswered}
+  use_backend ${READS_BACKEND} if { so_name -m str writes compress } ${IS_REPEATABLE}
   use_backend %[var(txn.route),field(1,|)]
 `;
 }
@@ -94,7 +143,6 @@ function renderFreshBackend(name: string, socket: string): string {
   return `backend ${name}
   option http-server-close
   http-reuse never
-  retry-on conn-failure
   timeout server ${INTERNAL_HOP_TIMEOUT}
   timeout tunnel ${INTERNAL_HOP_TIMEOUT}
   use-server h2 if { ${ROUTE_HAS_FLAG} +2 }
