@@ -219,3 +219,41 @@ test.each([true, false])("only its own project updates a site named dist (record
   expect((await deploy("shop")).said).toContain("~ service fn-dist_dist");
   expect((await deploy("shop", "store.test")).code).toBe(0);
 });
+
+test.each(["", 'ports: ["81:80"]'])("a script can deploy each release from a new folder (%s)", async (more) => {
+  const { deploy, davit } = await setUp();
+  for (const tag of ["101", "102"])
+    expect(await deploy(`shop/releases/${tag}/app`, composeFile({ tag, more }))).toBe(0);
+  expect(await deploy("blog/releases/7/app", composeFile({ app: "blog" }))).toBe(4);
+  expect((await davit("blog/releases/7/app", "deploy")).said).toContain("--name blog,");
+  await davit("shop/releases/102/app", "down --detach");
+  expect(await deploy("shop/releases/103/app", composeFile({ app: "renamed" }))).toBe(0);
+});
+
+test.each([route("a.test"), 'ports: ["81:80"]'])("a transferred repository is recognized by its %s", async (more) => {
+  const { deploy, setRemotes } = await setUp();
+  for (const tag of ["old", "new"]) {
+    setRemotes(tag, { origin: `host:${tag}/shop` });
+    expect(await deploy(`${tag}/docker`, composeFile({ tag, more }))).toBe(0);
+  }
+});
+
+test("equal services and ports make any folder a copy, unless it runs other images", async () => {
+  const { deploy } = await setUp();
+  const more = 'ports: ["81:80"]';
+  for (const tag of ["tmp.x", "tmp.y"]) expect(await deploy(`${tag}/app`, composeFile({ tag, more }))).toBe(0);
+  expect(await deploy("blog/app", composeFile({ more }).replace("web:v1", "ghost"))).toBe(4);
+});
+
+test("a script that changes the domain of a stack without a record gets only a warning", async () => {
+  const { deploy, davit, write, forgetProjects } = await setUp();
+  await deploy("shop/docker", composeFile({ more: route("a.test") }));
+  forgetProjects();
+  const file = composeFile({ tag: "v2", more: route("b.test") });
+  expect(await deploy("blog/docker", file.replace("web:v2", "ghost"))).toBe(4);
+  write("shop/docker/compose.yaml", file);
+  expect(await davit("shop/docker", "deploy -d")).toMatchObject({
+    code: 0,
+    said: expect.stringContaining("serves a.test"),
+  });
+});

@@ -76,7 +76,7 @@ export async function confirmDeployment(
   const hint = `to deploy this project beside it, add --name ${name}${inFile}${toReplace}`;
   const conflict = { stack: stack.name, verb: "deploy", reason: describe(difference, deployed), hint };
   const isRequested = flags.removeOrphans === true && (difference === "services" || difference === "rewritten");
-  if (flags.dryRun || isRequested || (difference === "rewritten" && !context.canPrompt)) return warn(context, conflict);
+  if (flags.dryRun || isRequested || (isLikelyEdit(difference) && !context.canPrompt)) return warn(context, conflict);
   const taken = [...deployed.services, ...deployed.routes, ...(deployed.hasData ? ["the stack's data"] : [])];
   return await ask(context, conflict, `Let this project take over ${taken.join(", ")}?`);
 }
@@ -124,10 +124,15 @@ async function findFolderConflict(
   if (verb !== "remove" && relation !== "other" && relation !== "elsewhere") return undefined;
   const spec = await loadAllProfiles(context, flags);
   const difference = findProjectDifference(deployed, folder, spec && outlineOf(spec));
-  if (difference === undefined || (difference === "rewritten" && !(flags.volumes === true && deployed.hasData)))
+  if (difference === undefined || (isLikelyEdit(difference) && !(flags.volumes === true && deployed.hasData)))
     return undefined;
   const remedy = difference === "rewritten" ? `run davit stack rm --volumes ${stack}` : howToName(stack, shortNames);
   return { stack, verb, reason: describe(difference, deployed), hint: `if you mean that stack, ${remedy}` };
+}
+
+/** Such a difference stops no script, unless that deletes data. */
+function isLikelyEdit(difference: ProjectDifference): boolean {
+  return difference === "rewritten" || difference === "domain";
 }
 
 /** Prefers full names: some commands lack --project-name, and `exec` passes a flag at the end to the container. */
@@ -149,6 +154,7 @@ async function readDeployedStack(client: DavitClient, stack: string): Promise<De
     services: names,
     routes: routes.filter(({ service }) => names.includes(service)).map(({ host, path }) => `${host}${path}`),
     ports: services.flatMap(({ ports }) => ports.map(({ published }) => published.from)),
+    images: services.map(({ image }) => image),
     hasData: volumes.some((volume) => volume.stack === stack && !volume.external),
   };
 }
@@ -163,6 +169,7 @@ function outlineOf({ services }: StackSpec): StackOutline {
     services: services.map(({ name }) => name),
     routes: services.flatMap(({ ingress = [] }) => ingress.map(({ host, path }) => `${host}${path}`)),
     ports: services.flatMap(({ template }) => template.ports.map(({ published }) => published.from)),
+    images: services.map(({ template }) => template.container.image),
   };
 }
 
@@ -203,6 +210,7 @@ function describe(difference: ProjectDifference, { project, services, routes, po
       return `belongs to another project: it ${origin}`;
     case "folder":
       return `may belong to another project: it ${origin}`;
+    case "domain":
     case "addresses":
       return `may belong to another project: it serves ${[...routes, ...ports.map((port) => `port ${port}`)].join(", ")}${andOrigin}`;
     case "services":
