@@ -9,13 +9,15 @@ import { JoinPrompts } from "../../src/cli/node/join-prompts.ts";
 import { UserKeys } from "../../src/cli/node/user-keys.ts";
 import type { JoinRequest } from "../../src/contract/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
+import { withTemporaryKey } from "../../src/ssh/temporary-key.ts";
 import { makeKey, startFakeHost } from "../ssh/fake-host.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const { privateKey, publicKey } = makeKey();
+/** This is the coordinator's own machine, so the command line does not try to log in. */
 const REQUEST = {
   user: "admin",
-  host: "192.0.2.11",
+  host: "127.0.0.1",
   port: 22,
   identities: [privateKey],
   jump: [],
@@ -51,15 +53,24 @@ test("over ssh:// the request has only the public key and a socket, even with --
   });
 });
 
-test("if the primary does not find the socket, the key is not sent unasked", async () => {
+test("if the primary does not find the socket, a user who declines keeps the key", async () => {
   const send = (): Promise<never> => Promise.reject(new DavitError("ssh_failed", "no key", { kind: "no_ssh_key" }));
-  await expect(keysFor(await overSsh()).use(REQUEST, send)).rejects.toThrow("your keys stay on this machine");
+  const keys = keysFor({ ...(await overSsh()), answers: ["n"] });
+  await expect(keys.use(REQUEST, send)).rejects.toThrow("your keys stay on this machine");
 });
 
-test("over https a key is sent only after one yes, or if --identity names it", async () => {
-  for (const options of [{ env: HTTPS }, { env: HTTPS, answers: ["n"] }])
-    await expect(keysFor(options).use(REQUEST, echo)).rejects.toThrow("your keys stay on this machine");
+test("if there is no other way, a key is sent after one yes, if --identity names it, or by a script", async () => {
+  await expect(keysFor({ env: HTTPS, answers: ["n"] }).use(REQUEST, echo)).rejects.toThrow("your keys stay on");
   const agreed = keysFor({ env: HTTPS, answers: ["y"] });
-  for (const keys of [agreed, agreed, keysFor({ env: HTTPS }, true)])
+  for (const keys of [agreed, agreed, keysFor({ env: HTTPS }, true), keysFor({ env: HTTPS })])
     expect(await keys.use(REQUEST, echo)).toEqual(REQUEST);
+});
+
+test("a temporary key is authorized on the host, and sent instead of the user's", async () => {
+  const host = await startFakeHost({ authorized: [publicKey], onCommand: () => "added\n" });
+  onTestFinished(() => host.close());
+  const { identities } = await withTemporaryKey({ ...REQUEST, ...host.target, acceptNewHostKey: true }, echo);
+  expect(identities).toEqual([expect.stringContaining("PRIVATE KEY")]);
+  expect(identities).not.toContain(privateKey);
+  expect(host.commands.join()).toContain("davit-temporary");
 });

@@ -1,19 +1,24 @@
 // Lets the coordinator log in to a host as the user, while the private keys stay on this machine. Over ssh://, the
-// coordinator gets a socket on which this process signs. Otherwise a key is sent only if the user agrees or names it.
+// coordinator gets a socket on which this process signs. Otherwise it gets a temporary key for that one host. If neither
+// works, the keys are sent: after a question, or in a script after a warning.
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { KeyOffer } from "../../ssh/authentication.ts";
+import { isLoopback } from "../../ssh/target.ts";
 import { addressesOf } from "../connect.ts";
-import { askYesNo, type CliContext } from "../context.ts";
+import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import type { JoinPrompts } from "./join-prompts.ts";
 
 /** The limit of the API. SSH servers end a login after six keys by default. */
 const MAX_KEYS = 20;
+const SENDS_KEYS_WARNING =
+  "warning: your private SSH keys are sent to the coordinator, because it has no other way to log in. It does not store them\nhint: name one key with --identity FILE. A later release may require that";
 
 export class UserKeys {
   readonly #context: CliContext;
   readonly #prompts: JoinPrompts;
+  readonly #areNamed: boolean;
   readonly #offers = new Map<string, KeyOffer>();
   #socketPath: Promise<string | undefined> | undefined;
   #maySendKeys: Promise<boolean> | undefined;
@@ -22,6 +27,7 @@ export class UserKeys {
   constructor(context: CliContext, prompts: JoinPrompts, areNamed: boolean) {
     this.#context = context;
     this.#prompts = prompts;
+    this.#areNamed = areNamed;
     if (areNamed) this.#maySendKeys = Promise.resolve(true);
   }
 
@@ -38,6 +44,12 @@ export class UserKeys {
     } catch (error) {
       // The primary finds no socket if only the standby's machine has one.
       if (!(error instanceof DavitError) || error.kind !== "no_ssh_key") throw error;
+    }
+    try {
+      if (offers.length > 0 && !this.#areNamed && request.jump.length === 0 && !isLoopback(request.host))
+        return await (await import("../../ssh/temporary-key.ts")).withTemporaryKey(request, send);
+    } catch (error) {
+      if (!(error instanceof DavitError) || error.kind !== "ssh_keys_refused") throw error;
     }
     const hasKeyFile = offers.some(({ agent }) => agent === undefined);
     if (!hasKeyFile || !(await (this.#maySendKeys ??= this.#askToSendKeys())))
@@ -71,8 +83,12 @@ export class UserKeys {
   }
 
   async #askToSendKeys(): Promise<boolean> {
+    if (!this.#context.canPrompt) {
+      printInfo(this.#context, SENDS_KEYS_WARNING);
+      return true;
+    }
     const question =
       "On this connection, the coordinator can log in to hosts only if it gets your private SSH keys. It does not store them. Send them?";
-    return this.#context.canPrompt && (await this.#prompts.runExclusive(() => askYesNo(this.#context, question)));
+    return await this.#prompts.runExclusive(() => askYesNo(this.#context, question));
   }
 }

@@ -86,12 +86,13 @@ test("a host of another cluster or version is refused, with the command that app
   expect(old.stderr).toMatch(/no host was changed[^]*runs davit 0\.3\.0.*davit --host ssh:\/\/two upgrade/);
 });
 
-test("a key file is not sent unasked if the coordinator's host forbids the socket for signatures", async () => {
+test("a script is warned that its key file is sent, if there is a jump host and no socket for signatures", async () => {
   const file = "/etc/ssh/sshd_config.d/sockets.conf";
   await lab.on("n1", `echo 'AllowStreamLocalForwarding local' >${file} && systemctl restart ssh`);
-  const { stderr } = await laptop.davit(["node", "add", "two", ...FLAGS], NO_AGENT);
+  // The user does not exist, so the host stays free for the next tests.
+  const { stderr } = await laptop.davit(["node", "add", "stranger@two", ...FLAGS], NO_AGENT);
   await lab.on("n1", `rm ${file} && systemctl restart ssh`);
-  expect(stderr).toContain("your keys stay on this machine");
+  expect(stderr).toMatch(/warning: your private SSH keys are sent.*accepted none/s);
 });
 
 test("a host that reports another architecture needs that binary", async () => {

@@ -1,0 +1,30 @@
+// Lets the coordinator log in to a host as the user, without any of the user's keys. This machine logs in, and
+// authorizes a new key there for as long as its connection lasts.
+
+import type { JoinRequest } from "../contract/nodes.ts";
+import { connectAsUser } from "./bootstrap/user-connection.ts";
+import { runUntilClosed } from "./dial.ts";
+import { HandshakeLimits } from "./handshake-limits.ts";
+import { createKeyPair } from "./key-pair.ts";
+import { scriptArgv } from "./script.ts";
+import holdKeyScript from "./scripts/hold-key.sh" with { type: "text" };
+
+/**
+ * Calls `send` even if this machine cannot authorize the key. The coordinator then reports a wrong address or an unknown
+ * host key as usual, or else `ssh_keys_refused`.
+ */
+export async function withTemporaryKey<Result>(
+  request: JoinRequest,
+  send: (request: JoinRequest) => Promise<Result>,
+): Promise<Result> {
+  const { publicKey, privateKey } = createKeyPair("davit-temporary");
+  const connection = await connectAsUser(request, new HandshakeLimits()).catch(() => undefined);
+  try {
+    if (connection !== undefined)
+      await runUntilClosed(connection, scriptArgv("davit-key", holdKeyScript, publicKey)).catch(() => undefined);
+    const { agentSocket: _localSocket, ...login } = request;
+    return await send({ ...login, identities: [privateKey], identitiesOnly: true });
+  } finally {
+    connection?.close();
+  }
+}
