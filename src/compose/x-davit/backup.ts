@@ -28,7 +28,7 @@ export const BACKUP_KEYS: KeyTable = {
   [`${BACKUP_KEY_PATH}.verify.timezone`]: keyRow("davit", "default: UTC"),
   [`${BACKUP_KEY_PATH}.keep`]: keyRow(
     "davit",
-    "how many backups are kept, besides those of the last week; default: all",
+    "how many backups are kept, besides one for each day of the last week; default: all",
   ),
   ...rowsForChildKeys(`${BACKUP_KEY_PATH}.keep`, keyRow("davit"), "last daily weekly monthly"),
   [`${BACKUP_KEY_PATH}.before`]: keyRow(

@@ -16,7 +16,7 @@ import {
   WRONG_PASSWORD_ADVICE,
 } from "../../core/backups/volume-backups.ts";
 import type { BackupMeasures } from "../../core/backups/plan-backup.ts";
-import { withRecentBackups } from "../../core/backups/recent-backups.ts";
+import { recentBackups, withRecentDays } from "../../core/backups/recent-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
@@ -241,8 +241,9 @@ async function backUp(
   }
   const { pauseReason, snapshots = [], ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
   const untilMs = pauseReason === undefined ? heldUntilMs(result) : Infinity;
-  const retention = untilMs === Infinity ? {} : withRecentBackups(retentionPolicy, snapshots, snapshot);
-  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, untilMs);
+  const retention = untilMs === Infinity ? {} : retentionPolicy;
+  const exempt = { heldUntilMs: untilMs, recent: recentBackups(snapshots, snapshot) };
+  const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention, exempt);
   return {
     ...result,
     ...review,
@@ -285,11 +286,12 @@ async function reviewRepository(
  * complete snapshot.
  */
 async function removeOldBackups(
-  { target, run }: Repository,
+  repository: Repository,
   newSnapshot: string,
   retention: Retention,
-  heldUntilMs: number,
+  exempt: ExemptBackups,
 ): Promise<{ readonly warnings: readonly string[]; readonly untaggedSnapshotIds: readonly string[] }> {
+  const { target, run } = repository;
   const { failedBackups = { untaggedSnapshotIds: [] } } = target;
   const untaggedSnapshotIds = new Set(failedBackups.untaggedSnapshotIds);
   const hasRetention = Object.keys(retention).length > 0;
@@ -305,7 +307,7 @@ async function removeOldBackups(
       await run("markSnapshotIncomplete", { snapshot });
       untaggedSnapshotIds.delete(snapshot);
     }
-    if (hasRetention) await applyRetention(run, retention, heldUntilMs);
+    if (hasRetention) await applyRetention(repository, retention, exempt);
     return { warnings: [], untaggedSnapshotIds: [] };
   } catch (error) {
     const reason = reasonOf(error);
@@ -319,10 +321,21 @@ async function removeOldBackups(
   }
 }
 
-async function applyRetention(run: Repository["run"], keep: Retention, heldUntilMs: number): Promise<void> {
-  if (heldUntilMs === -Infinity) return void (await run("forgetSnapshots", { keep }));
+/** The backups that stay, whatever the policy says. */
+type ExemptBackups = { readonly heldUntilMs: number; readonly recent: readonly Snapshot[] };
+
+async function applyRetention(
+  { target, run }: Repository,
+  keep: Retention,
+  { heldUntilMs, recent }: ExemptBackups,
+): Promise<void> {
+  if (Object.values(keep).every((count) => count === 0)) return;
+  if (target.hasOldAgent === true && heldUntilMs === -Infinity)
+    return void (await run("forgetSnapshots", { keep: withRecentDays(keep) }));
   const expired = await run("listExpiredSnapshots", { keep });
-  const snapshots = expired.filter(({ atMs }) => atMs > heldUntilMs).map(({ id }) => id);
+  // A snapshot gets another ID when it is tagged, but keeps its time.
+  const recentTimes = new Set(recent.map(({ atMs }) => atMs));
+  const snapshots = expired.filter(({ atMs }) => atMs > heldUntilMs && !recentTimes.has(atMs)).map(({ id }) => id);
   if (snapshots.length > 0) await run("removeSnapshots", { snapshots });
 }
 

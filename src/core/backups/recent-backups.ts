@@ -1,23 +1,37 @@
-// Protects recent backups by time. No size or count shows that a small database was emptied and filled again, so the
-// retention policy removes a backup only when the next one is a week old. Pure.
+// Protects recent backups by time. No size or count shows that a small database was emptied and filled again, so each
+// day's last backup stays until the next one is a week old, whatever the retention policy says. Pure.
 
 import type { Snapshot } from "../model/volume-backup.ts";
 import { isSameSnapshot } from "./volume-backups.ts";
 
-/** Long enough to notice a loss. Removed backups take up space for up to a week anyway, so this at most doubles that. */
-const MIN_RETENTION_MS = 7 * 86_400_000;
-/** Covers a week of backups every five minutes. Each backup and restore lists all snapshots, which must stay possible. */
-const MAX_RECENT_BACKUPS = 2_500;
+const DAY_MS = 86_400_000;
+/** Long enough to notice a loss. */
+const PROTECTED_DAYS = 7;
 
 type Counts = Readonly<Record<string, number>>;
 
 /**
- * Raises `last` so that it covers the week before the snapshot `createdId`, and one backup more. A count works with every
- * agent and every restic. The result is unchanged if it has no count above 0, because restic then removes nothing.
+ * Returns the snapshots that must stay after the backup `createdId`. A day's first stays too if the day before has none,
+ * because nothing else would then be left from shortly before a loss on that day. Days are in UTC.
  */
-export function withRecentBackups(keep: Counts, snapshots: readonly Snapshot[], createdId: string): Counts {
-  if (Object.values(keep).every((count) => count === 0)) return keep;
-  const createdAtMs = snapshots.find(({ id }) => isSameSnapshot(id, createdId))?.atMs ?? -Infinity;
-  const recent = snapshots.filter(({ atMs }) => atMs > createdAtMs - MIN_RETENTION_MS);
-  return { ...keep, last: Math.max(keep["last"] ?? 0, Math.min(recent.length + 1, MAX_RECENT_BACKUPS)) };
+export function recentBackups(snapshots: readonly Snapshot[], createdId: string): readonly Snapshot[] {
+  const createdAtMs = snapshots.find(({ id }) => isSameSnapshot(id, createdId))?.atMs;
+  if (createdAtMs === undefined) return snapshots;
+  const dayOf = (atMs: number): number => Math.floor(atMs / DAY_MS);
+  // A backup that lacks something must not take the place of a complete one.
+  const kinds = Map.groupBy(snapshots, ({ isIncomplete, isBeforeSkipped }) => `${isIncomplete} ${isBeforeSkipped}`);
+  return [...kinds.values()].flatMap((list) =>
+    list.filter(({ atMs, bytes = 0 }, index) => {
+      const [previousMs, nextMs] = [list[index - 1]?.atMs ?? -Infinity, list[index + 1]?.atMs ?? Infinity];
+      const standsForDay = dayOf(nextMs) > dayOf(atMs) || dayOf(previousMs) < dayOf(atMs) - 1;
+      // A hold misses this loss if the coordinator has never heard of the larger backup.
+      const precedesLoss = (list[index + 1]?.bytes ?? Infinity) < bytes / 2;
+      return (standsForDay || precedesLoss) && nextMs > createdAtMs - PROTECTED_DAYS * DAY_MS;
+    }),
+  );
+}
+
+/** Agents of davit 0.2.0 can only apply a policy, so theirs gets the days. */
+export function withRecentDays(keep: Counts): Counts {
+  return { ...keep, daily: Math.max(keep["daily"] ?? 0, PROTECTED_DAYS + 1) };
 }

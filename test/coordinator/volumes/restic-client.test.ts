@@ -4,6 +4,7 @@
 import { readdirSync, realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
+import { recentBackups } from "../../../src/core/backups/recent-backups.ts";
 import { recoveryPassword } from "../../../src/auth/recovery-key.ts";
 import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
 import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
@@ -69,7 +70,7 @@ case $1 in
     [ ! -s errors ] || { cat errors >&2; exit 3; } ;;
   tag) [ ! -e locked ] || { echo "repository is locked" >&2; exit 1; }; echo '"'$3'"' >repo/$last/tags ;;
   forget) [ ! -e stale-lock -a ! -e locked ] || { echo "repository is already locked by PID 7 on n9" >&2; exit 1; }; 
-    if [ $2 = --dry-run ]; then echo '[{"remove":null},{"remove":[{"short_id":"0a","time":"1970-01-01T00:00:01Z"},{"short_id":"0b","time":"1970-01-01T00:00:02Z"}]}]'; else echo "$@" >forgot; fi ;;
+    if [ $2 = --dry-run ]; then echo "$@" >policy; echo '[{"remove":null},{"remove":[{"short_id":"0a","time":"1970-01-01T00:00:01Z"},{"short_id":"0b","time":"1970-01-01T00:00:02Z"}]}]'; else echo "$@" >forgot; fi ;;
   key) cp $last password2; echo added >>keys ;;
   dump) [ ! -e missing-pack ] || { echo "Load(<data/6e15>, 9, 0) failed: file does not exist" >&2; exit 1; }; ls repo/$2$3; [ ! -e during-dump ] || sh during-dump ;;
   unlock) rm -f stale-lock ;;
@@ -219,41 +220,29 @@ test("a backup that is much smaller than the last one removes no old backup", as
   expect(hasForgotten()).toBe(false);
 });
 
-/** Returns how many of the newest snapshots the last removal has kept. */
-function keptCount(): number {
-  return Number(/--keep-last=(\d+)/.exec(host.sh("cat forgot"))?.[1]);
-}
+test("the last backup before a small volume was emptied and filled again stays for a week", async () => {
+  const good = await backUp();
+  // This is the time of 0b, which the policy calls expired.
+  host.sh(`echo 1970-01-01T00:00:02Z >repo/${good.snapshot}/time`);
+  host.sh(`rm ${DATA}/a/file; head -c 1000 /dev/zero > ${DATA}/a/file`);
+  const refilled = await restic.backUp(after(good, place), comparedWith({ bytes: good.bytes, files: 3 }));
+  expect(host.sh("cat forgot").trim()).toBe("forget 0a");
+  host.sh(`date -u -d '8 days ago' +%FT%T.%NZ >repo/${refilled.snapshot}/time`);
+  await backUp([], after(refilled, place));
+  expect(host.sh("cat forgot").trim()).toBe("forget 0a 0b");
+});
 
 test.each([
-  ["a current agent", place],
-  ["an old agent", oldPlace],
-])(
-  "with %s, the last good backup of a small volume that was emptied and filled again stays for a week",
-  async (_, target) => {
-    const backDate = (snapshot: string, days: number): string =>
-      host.sh(`date -u -d '${days} days ago' +%FT%T.%NZ >repo/${snapshot}/time`);
-    const good = await backUp([], target);
-    backDate(good.snapshot, 30);
-    host.sh(`rm ${DATA}/a/file; head -c 1000 /dev/zero > ${DATA}/a/file`);
-    const refilled = await restic.backUp(after(good, target), comparedWith({ bytes: good.bytes, files: 3 }));
-    expect(keptCount()).toBe(2);
-    backDate(refilled.snapshot, 6);
-    const third = await backUp([], after(refilled, target));
-    expect(keptCount()).toBe(3);
-    backDate(refilled.snapshot, 8);
-    await backUp([], after(third, target));
-    // The repository has four snapshots, so the good one is removed now.
-    expect(keptCount()).toBe(3);
-  },
-);
+  [{ last: 3 }, "--keep-last=3 --keep-daily=8"],
+  [{ daily: 30 }, "--keep-daily=30"],
+])("an old agent gets `keep: %j` with the days of a week", async (retentionPolicy, flags) => {
+  await restic.backUp(oldPlace, { ...OPTIONS, retentionPolicy });
+  expect(host.sh("cat forgot")).toContain(`host,tags --prune ${flags}`);
+});
 
-test.each([
-  [{ last: 9 }, "--keep-last=9"],
-  [{ monthly: 6 }, "--keep-monthly=6 --keep-last=2"],
-  [{ last: 0 }, "--keep-last=0"],
-])("the week of recent backups never makes `keep: %j` remove more", async (retentionPolicy, flags) => {
-  await restic.backUp(place, { ...OPTIONS, retentionPolicy });
-  expect(host.sh("cat forgot")).toContain(`host,tags ${flags}`);
+test("a policy without a count above 0 removes no backup", async () => {
+  await restic.backUp(place, { ...OPTIONS, retentionPolicy: { last: 0 } });
+  expect(hasForgotten()).toBe(false);
 });
 
 test("the retention policy does not remove backups of a volume's earlier data", async () => {
@@ -696,7 +685,7 @@ test("a backup whose `before` did not run is marked, and `keep` counts it apart 
   await backUpWithHooks("true");
   await backUpWithHooks("true", { services: ["shop_web"] });
   expect((await restic.listSnapshots(place)).map(({ isBeforeSkipped }) => isBeforeSkipped)).toEqual([undefined, true]);
-  expect(host.sh("cat forgot")).toContain("--group-by host,tags");
+  expect(host.sh("cat policy")).toContain("--group-by host,tags");
 });
 
 test("a backup does not start if the disk of its repository has only the reserve left, but a restore does", async () => {
@@ -810,6 +799,14 @@ test("a restore is refused before its download if a container that davit does no
   expect(host.sh("ls volumes")).toBe("data");
 });
 
+/** Uses the listing that a removal uses, for which no sizes are measured. */
+async function expectLargestSnapshotStays(): Promise<void> {
+  const snapshots = await restic.listSnapshots(place);
+  const largest = snapshots.reduce((a, b) => ((b.bytes ?? 0) > (a.bytes ?? 0) ? b : a));
+  expect(largest.bytes).toBeGreaterThan(0);
+  expect(recentBackups(snapshots, snapshots.at(-1)?.id ?? "")).toContain(largest);
+}
+
 test.each([
   ["has failed", [{ error: { Err: 5 }, item: "_data/top" }]],
   ["was never recorded", []],
@@ -819,7 +816,7 @@ test.each([
   await backUp(errors, target).catch(() => undefined);
   host.sh(`rm -f forgot ${DATA}/orders*`);
   await backUp([], target);
-  expect(keptCount()).toBeGreaterThan((await restic.listSnapshots(place)).length);
+  await expectLargestSnapshotStays();
 });
 
 test.each([
@@ -837,7 +834,7 @@ test.each([
     host.sh("rm unlistable");
     const outcome = await backUp([], target);
     expect(outcome.warnings).toEqual([]);
-    expect(keptCount()).toBeGreaterThan((await restic.listSnapshots(place)).length);
+    await expectLargestSnapshotStays();
   },
 );
 
@@ -845,7 +842,7 @@ test("a new volume does not push out the failed backup of an earlier volume with
   const earlier = { ...place, volumeId: "v0" };
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }], earlier)).rejects.toThrow("top");
   await backUp();
-  expect(keptCount()).toBeGreaterThan((await restic.listSnapshots(place)).length);
+  await expectLargestSnapshotStays();
 });
 
 test("the error for a wrong password names the ways out", async () => {

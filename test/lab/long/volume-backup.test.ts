@@ -88,7 +88,7 @@ test("when the coordinator is killed during a volume backup, no application stay
   expect((await volume()).backup?.lastAt).not.toBe(before);
   expect(coordinator.log).not.toContain(PASSWORD);
   expect(await lab.on(other, "ls /srv/backups/safe_data/locks")).toBe("");
-  // `keep` has `last: 2`, but removes no backup of the last week.
+  // `keep` has `last: 2`, but the volume's first backup stays for a week.
   expect((await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).length).toBeGreaterThan(2);
 }, 400_000);
 

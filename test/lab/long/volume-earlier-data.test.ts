@@ -56,8 +56,8 @@ test("the `keep` setting does not remove the backup from before a volume restore
   await coordinator.must(["volume", "restore", "old_data", "--yes"]);
   expect(await backUp()).toEqual([true, true, true, false]);
   expect(await backUp()).toEqual([true, true, true, false, false]);
-  // Only the oldest is removed, because no other has a successor that is a week old.
-  expect(await backUp("--force")).toEqual([false, false, false, false, false]);
+  // Today's first and last stay, and the one before them. Midnight may add one.
+  expect((await backUp("--force")).join()).toMatch(/^false(,false){2,3}$/);
 }, 900_000);
 
 test("the backup of another cluster in the same repository is neither removed nor restored by mistake", async () => {
