@@ -8,6 +8,7 @@ import { findByNameOrId } from "../core/commands/resolve.ts";
 import { servicesUsingSecret, volumesUsingSecret } from "../core/commands/secret-users.ts";
 import { putSecret, removeSecret } from "../core/commands/secrets.ts";
 import { findSecretByName } from "../core/commands/stacks/stack-secrets.ts";
+import { secretsWithRetained } from "../core/facts/retained-secrets.ts";
 import { optionalField } from "../core/model/optional-field.ts";
 import { type Secret, secretValueProblem } from "../core/model/secret.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
@@ -21,16 +22,20 @@ import { toIsoTime } from "./view-helpers.ts";
 
 export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
-  const findSecret = (ref: string): Secret => findByNameOrId("secret", backend.world().state.secret.values(), ref);
+  const findSecret = (ref: string): Secret => findByNameOrId("secret", secretsWithRetained(backend.world().state), ref);
 
   return {
     "GET /v1/secrets": () => {
       const { state } = backend.world();
-      return [...state.secret.values()]
-        .sort((a, b) => (a.name < b.name ? -1 : 1))
+      return secretsWithRetained(state)
+        .toSorted((a, b) => (a.name < b.name ? -1 : 1))
         .map((secret) => secretView(state, secret));
     },
-    "GET /v1/secrets/{name}": ({ params }) => secretView(backend.world().state, findSecret(params.name)),
+    // Scripts ask this before they create a secret, so a retained one does not exist here.
+    "GET /v1/secrets/{name}": ({ params }) => {
+      const { state } = backend.world();
+      return secretView(state, findByNameOrId("secret", state.secret.values(), params.name));
+    },
     "PUT /v1/secrets/{name}": async ({ params: { name }, body, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "secret.create", undefined);
       const { replace = ifMatch !== undefined, ...secret } = body;
@@ -51,7 +56,12 @@ export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "DELETE /v1/secrets/{name}": async ({ params, actor, ifMatch }) => {
       const { id, name, stack } = findSecret(params.name);
       requireStackAccess(deps, actor, "secret.remove", stack);
-      const command = ifUnchanged(`secret ${name}`, ifMatch, (state) => state.secret.get(id), removeSecret(id));
+      const command = ifUnchanged(
+        `secret ${name}`,
+        ifMatch,
+        (state) => secretsWithRetained(state).find((secret) => secret.id === id),
+        removeSecret(id),
+      );
       await mutate(deps, actor, "secret.remove", command);
       return undefined;
     },
@@ -99,6 +109,7 @@ function secretView(state: State, secret: Secret): SecretView {
     updatedAt: toIsoTime(updatedAtMs),
     services: servicesUsingSecret(state, name).map((service) => service.name),
     ...(volumes.length === 0 ? {} : { volumes: volumes.sort() }),
+    ...(!state.secret.has(id) && { isRetained: true }),
     index,
   };
 }

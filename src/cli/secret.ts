@@ -97,11 +97,11 @@ const secretLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
         this,
         "there are no secrets yet; declare one in a Compose file, or see davit secret create --help",
       );
-    const rows = secrets.map(({ name, stack, updatedAt, services }) => [
+    const rows = secrets.map(({ name, stack, updatedAt, services, isRetained }) => [
       name,
       stack ?? "-",
       updatedAt.slice(0, "2026-01-31T00:00".length).replace("T", " "),
-      services.join(", ") || "-",
+      services.join(", ") || (isRetained === true ? "none; kept for rollbacks" : "-"),
     ]);
     printResult(this, renderTable(["NAME", "STACK", "CHANGED", "SERVICES"], rows));
   },

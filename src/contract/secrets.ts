@@ -21,6 +21,8 @@ const secretSchema = z
     services: z.array(text),
     /** Names of the volumes whose backups need the secret. Absent if there are none. */
     volumes: optional(z.array(text)),
+    /** Set if a deployment has dropped the secret, and its values stay only for stored versions of services. */
+    isRetained: optional(z.boolean()),
     index: integer,
   })
   .openapi("Secret");

@@ -1,6 +1,8 @@
 // Handles the Docker API's requests for secrets and configs. Unlike in Swarm, an update may change their data.
 
+import type { DavitClient } from "../client/types.ts";
 import type { ConfigView } from "../contract/configs.ts";
+import type { SecretView } from "../contract/secrets.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { defined, splitStackLabel, withStackLabel } from "./conventions.ts";
 import { filterList, type FilterRules, hasLabel } from "./filters.ts";
@@ -20,7 +22,7 @@ const FILTERS: FilterRules<Stored> = {
 };
 
 async function findSecret({ client, ref }: DockerRequest): Promise<Stored> {
-  return findObject("secret", await client("GET /v1/secrets"), ref);
+  return findObject("secret", await listSecrets(client), ref);
 }
 
 async function findConfig({ client, ref }: DockerRequest): Promise<Stored> {
@@ -30,7 +32,7 @@ async function findConfig({ client, ref }: DockerRequest): Promise<Stored> {
 
 export const SECRET_AND_CONFIG_HANDLERS: Handlers = {
   "GET /secrets": async ({ client, query }) =>
-    Response.json(filterList(await client("GET /v1/secrets"), query, FILTERS).map(toSwarmObject)),
+    Response.json(filterList(await listSecrets(client), query, FILTERS).map(toSwarmObject)),
   "GET /secrets/{ref}": async (request) => Response.json(toSwarmObject(await findSecret(request))),
   "POST /secrets/create": async (request) => created({ ID: (await storeSecret(request, undefined)).id }),
   "POST /secrets/{ref}/update": async (request) => {
@@ -98,4 +100,9 @@ function toSwarmObject({
     UpdatedAt: updatedAt,
     Spec: { Name: name, Labels: withStackLabel(labels, stack), ...defined({ Data: data }) },
   };
+}
+
+/** Docker's clients would take a retained secret for one that a new service can use. */
+async function listSecrets(client: DavitClient): Promise<readonly SecretView[]> {
+  return (await client("GET /v1/secrets")).filter(({ isRetained }) => isRetained !== true);
 }

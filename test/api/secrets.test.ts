@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { MAX_SECRET_BYTES } from "../../src/contract/constants.ts";
 import type { ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { confinedTo } from "./confined/set-up.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";
 
 const PLANTED = "planted-value-7";
@@ -186,6 +187,22 @@ describe("a rollback to a version whose secret is gone", () => {
     await deployInTurn(serving, shop("one"), stackOf("shop", [plain]));
     await rollBack(serving);
     expect(await versionOf(serving, "shop_web")).toBe(1);
+    expect(await serving.client("GET /v1/secrets")).toMatchObject([{ name: "shop_db", services: ["shop_web"] }]);
+    expect((await refusal(serving.client("DELETE /v1/secrets/{name}", { name: "shop_db" }))).code).toBe("in_use");
+  });
+
+  test("is refused once the dropped secret was removed, which only its own stack's token can see and do", async () => {
+    const serving = await serve();
+    await deployInTurn(serving, shop("one"), stackOf("shop", [plain]));
+    const { ci } = await confinedTo(serving, "shop");
+    const blog = stackOf("blog", [withSecrets(serviceOf("blog", "web"), "blog_db")]);
+    await deploy(serving.client, { ...blog, secrets: [{ name: "blog_db", data: "YQ==" }] });
+    await deploy(serving.client, stackOf("blog", [serviceOf("blog", "web")]));
+    expect(await ci("GET /v1/secrets")).toMatchObject([{ name: "shop_db", stack: "shop", isRetained: true }]);
+    expect((await refusal(ci("DELETE /v1/secrets/{name}", { name: "blog_db" }))).code).toBe("not_found");
+    await ci("DELETE /v1/secrets/{name}", { name: "shop_db" });
+    expect(await serving.client("GET /v1/secrets")).toMatchObject([{ name: "blog_db" }]);
+    expect((await refusal(rollBack(serving))).message).toContain("shop_db, which has been removed");
   });
 });
 

@@ -3,6 +3,7 @@
 
 import { specOf } from "../facts/current-version.ts";
 import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
+import { secretsWithRetained } from "../facts/retained-secrets.ts";
 import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
 import type { MissingItem } from "../model/restore.ts";
@@ -118,7 +119,7 @@ function updateUsersOfSecret(
  */
 export function removeSecret(ref: string): Command<Secret> {
   return (state) => {
-    const secret = findByNameOrId("secret", state.secret.values(), ref);
+    const secret = findByNameOrId("secret", secretsWithRetained(state), ref);
     const volumes = volumesUsingSecret(state, secret.name);
     const dependentNames = [...servicesUsingSecret(state, secret.name), ...volumes].map(({ name }) => name);
     if (dependentNames.length > 0)
@@ -133,7 +134,7 @@ export function removeSecret(ref: string): Command<Secret> {
         },
       );
     const changeSet = new ChangeSet();
-    changeSet.remove("secret", secret);
+    if (state.secret.has(secret.id)) changeSet.remove("secret", secret);
     const uses = state.serviceVersion.values().flatMap(({ spec }) => secretUses(spec.template.container));
     for (const id of new Set(uses.filter((use) => use.secret === secret.name).map(({ value = "" }) => value)))
       if (state.secretValue.has(id)) changeSet.addChange({ op: "delete", kind: "secretValue", id });

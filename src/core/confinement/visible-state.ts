@@ -3,6 +3,7 @@
 
 import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
 import { currentVersion } from "../facts/current-version.ts";
+import { retainedSecretsOf } from "../facts/retained-secrets.ts";
 import type { Certificate } from "../model/certificate.ts";
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
@@ -37,6 +38,13 @@ export function visibleState(state: State, pattern: string): State {
     [...visible.cluster.values()]
       .flatMap(({ namedConfigs = [] }) => namedConfigs)
       .flatMap(({ file }) => state.configFile.get(file) ?? []),
+  );
+  // These only show that the values exist.
+  add(
+    "secretValue",
+    retainedSecretsOf(state)
+      .filter(({ stack }) => matchesStack(pattern, stack))
+      .map(({ value }) => ({ id: value, sealed: "", isText: false })),
   );
   add("node", [...state.node.values()].map(visibleNode));
   add("nodeStatus", [...state.nodeStatus.values()].map(visibleNodeStatus));

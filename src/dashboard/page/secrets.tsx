@@ -79,7 +79,7 @@ function renderUsedBy(secret: SecretView): VNode | string {
 }
 
 function SecretButtons({ cluster, secret }: { readonly cluster: Cluster; readonly secret: SecretView }): VNode | null {
-  const canChange = mayChange({}) && !belongsToStack(cluster, secret);
+  const canChange = mayChange({}) && secret.isRetained !== true && !belongsToStack(cluster, secret);
   const canRemove = mayChange(secret) && !isUsed(secret);
   if (!canChange && !canRemove) return null;
   return (
