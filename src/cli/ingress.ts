@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
+import type { TrustedProxies } from "../core/model/ingress.ts";
 import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { booleanFlag } from "./flags.ts";
@@ -168,9 +169,10 @@ Let the balancer check /.davit/health on port 80.`,
         hint: "leave out one or the other",
       });
     const client = await this.client();
-    const trust = await (none || isSetting
-      ? client("PUT /v1/ingress/trust", { body: { addresses, proxyProtocol } })
-      : client("GET /v1/ingress/trust"));
+    const before = await client("GET /v1/ingress/trust");
+    const trust =
+      none || isSetting ? await client("PUT /v1/ingress/trust", { body: { addresses, proxyProtocol } }) : before;
+    if (isSetting) warnOfLostTrust(this, before, trust);
     if (trust.laggingNodes !== undefined)
       throw new DavitError(
         "unavailable",
@@ -183,5 +185,21 @@ Let the balancer check /.davit/health on port 80.`,
     printResult(this, `the ingress trusts ${source} from ${trust.addresses.join(", ")}`);
   },
 });
+
+function warnOfLostTrust(context: CliContext, before: TrustedProxies, after: TrustedProxies): void {
+  const dropped = before.addresses.filter((address) => !after.addresses.includes(address));
+  const losses = [
+    ...(dropped.length > 0 ? [`trusts ${dropped.join(", ")}`] : []),
+    ...(before.proxyProtocol && !after.proxyProtocol ? ["accepts the PROXY protocol"] : []),
+  ];
+  if (losses.length === 0) return;
+  const words = [
+    ...dropped,
+    ...after.addresses,
+    ...(before.proxyProtocol || after.proxyProtocol ? ["--proxy-protocol"] : []),
+  ];
+  printInfo(context, `warning: the ingress no longer ${losses.join(", and no longer ")}`);
+  printInfo(context, `hint: the command replaces the list. To add to it, run davit ingress trust ${words.join(" ")}`);
+}
 
 export const INGRESS_COMMANDS: Commands = { ls: ingressLs, stats: ingressStats, log: ingressLog, trust: ingressTrust };

@@ -4,8 +4,8 @@
 import { clusterOf, nodeNamesWithout, putCluster } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { addressProblems, type TrustedProxies } from "../model/ingress.ts";
-import { overlaps } from "../model/ip-address.ts";
+import { addressProblems, IPV4_MAPPED_NETWORK, type TrustedProxies } from "../model/ingress.ts";
+import { isHugePublicNetwork, overlaps } from "../model/ip-address.ts";
 import type { State } from "../model/world.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "./command.ts";
 import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../model/log-retention.ts";
@@ -26,11 +26,22 @@ export function setTrustedProxies(input: TrustedProxies): Command<undefined> {
 }
 
 function checkCanTrust(state: State, addresses: readonly string[]): void {
-  const { addressPool } = clusterOf(state);
+  const { addressPool, trustedProxies } = clusterOf(state);
   const hint = "name only the addresses from which your load balancer connects";
   for (const address of addresses) {
     if (/\/0+$/.test(address))
       throw new DavitError("invalid_input", `cannot trust ${address}: every client could choose its address`, { hint });
+    // A script may repeat a list that an earlier release has accepted.
+    if (isHugePublicNetwork(address) && trustedProxies?.addresses.includes(address) !== true)
+      throw new DavitError(
+        "invalid_input",
+        `cannot trust ${address}: a large part of the internet could pose as any client`,
+        { hint },
+      );
+    if (overlaps(address, IPV4_MAPPED_NETWORK))
+      throw new DavitError("invalid_input", `cannot trust ${address}: it would also match IPv4 clients`, {
+        hint: "write an IPv4 address as 10.0.0.7",
+      });
     if (overlaps(address, addressPool))
       throw new DavitError(
         "invalid_input",

@@ -75,7 +75,7 @@ export function pathProblem(path: string): string | undefined {
 }
 
 /** HAProxy compares an IPv4 client with IPv6 networks as an address in this network. */
-const IPV4_MAPPED_NETWORK = "::ffff:0:0/96";
+export const IPV4_MAPPED_NETWORK = "::ffff:0:0/96";
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,128}$/;
 /** Headers that the proxy depends on, so users may not set them. */
 const RESERVED_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;

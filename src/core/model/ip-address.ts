@@ -70,6 +70,15 @@ export function isAddressOrNetwork(text: string): boolean {
   return (isIpv4(address) || isIpv6(address)) && parseNetwork(text) !== undefined;
 }
 
+/** Whether a network is larger than any provider's, and not private. The largest of CDNs are about /10 and /24. */
+export function isHugePublicNetwork(text: string): boolean {
+  const network = parseNetwork(text);
+  if (network === undefined) return false;
+  const { bits, prefixLength } = network;
+  if (bits === 32) return prefixLength < 8;
+  return prefixLength < 16 && !(prefixLength >= 6 && overlaps(text, "fc00::/6"));
+}
+
 /** Whether two networks or addresses have an address in common. Invalid text overlaps nothing. */
 export function overlaps(left: string, right: string): boolean {
   const [a, b] = [parseNetwork(left), parseNetwork(right)];
