@@ -276,6 +276,7 @@ export async function loadWithBundles(
   input: LoadInput,
   bundles: Map<string, BundleResult>,
   findForms?: () => Promise<DeployedForms | undefined>,
+  omitsIgnored = false,
 ): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
   const functions = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
@@ -285,13 +286,16 @@ export async function loadWithBundles(
   });
   if (functions.size === 0) return loadResult;
   const { prepareFunction } = await import("./function/built/prepare.ts");
+  const forms = await findForms?.();
   const load = async (wholeKeys: readonly string[]): Promise<LoadResult> => {
     const byService = new Map<string, BundleResult | undefined>();
     for (const [key, [path, ownStart, hasData]] of functions) {
       const start = wholeKeys.includes(key) ? START_AUTO : ownStart;
       const id = JSON.stringify([path, start, hasData]);
       if (!bundles.has(id)) bundles.set(id, await prepareFunction(path, cwd, start, hasData));
-      byService.set(key, bundles.get(id));
+      const bundle = bundles.get(id);
+      const rule = { omitsIgnored: forms === undefined ? omitsIgnored : forms.get(key)?.sendsIgnored !== true };
+      byService.set(key, bundle?.project ? { ...bundle, project: { ...bundle.project, ...rule } } : bundle);
     }
     return loadStack({ ...input, findBundle: (_path, _start, _hasData, key) => byService.get(key) });
   };
@@ -299,7 +303,7 @@ export async function loadWithBundles(
     .filter(([, [path, start]]) => start === undefined && existsSync(join(path, "package.json")))
     .map(([key]) => key);
   if (findForms === undefined || undecidedKeys.length === 0) return await load([]);
-  return await loadInDeployedForms(undecidedKeys, await findForms(), load);
+  return await loadInDeployedForms(undecidedKeys, forms, load);
 }
 
 export function formatProblemCount(problems: readonly unknown[]): string {

@@ -1,10 +1,12 @@
 // Tests which files come along with a function, how they reach the coordinator, and the rules for a function's data.
 
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
+import { prepareFunction } from "../../src/cli/function/built/prepare.ts";
 import { bundleFunction } from "../../src/cli/function/bundle.ts";
 import { bundleWithFiles } from "../../src/cli/function/files-bundle.ts";
 import { collectFiles, projectRootOf } from "../../src/cli/function/files.ts";
@@ -117,7 +119,7 @@ test("data, generated documentation and scripts for the browser are not server c
   const root = project(files);
   expect(
     collectFiles({ root, sources: [] }, { findsFiles: true, paths: [], hasData: false, assets: root }),
-  ).toMatchObject({ problems: [], warnings: [] });
+  ).toMatchObject({ problems: [], warnings: [expect.stringContaining("can read api/client.js, api/swagger-ui.js:")] });
 });
 
 test("server code, its modules and the entry file are left out of the assets with a warning, or published if listed", () => {
@@ -291,4 +293,76 @@ test("a static site under a path gets a warning, unless its files are in a folde
   };
   expect(await said({})).toContain("web.test/docs serves none of its assets");
   expect(await said({ "docs/index.html": "x" })).not.toContain("serves none");
+});
+
+test("any script in a site's api/ causes a warning, until --files names it", async () => {
+  const handler = 'export default { async fetch(r) { return fetch("/a?key=1") } }';
+  const { deploy } = await cluster({ "index.html": "", "api/a.js": handler });
+  expect(await deploy(".")).toMatch(/^0: .*every visitor can read api\/a.js/s);
+  expect(await deploy(".", "--files", "api")).not.toContain("every visitor");
+});
+
+async function sentFiles(root: string, ...listed: readonly string[]): Promise<string> {
+  const { project: prepared } = await prepareFunction(root, root, "auto");
+  const request = { findsFiles: true, hasData: false, omitsIgnored: true, assets: prepared?.assets?.folder };
+  const { entries = [] } = prepared?.collect({ ...request, paths: listed.map((path) => join(root, path)) }) ?? {};
+  return entries
+    .flatMap(({ kind, path }) => (kind === "file" ? path : []))
+    .sort()
+    .join(" ");
+}
+
+const emptyFiles = (names: string): Files => Object.fromEntries(names.split(" ").map((name) => [name, ""]));
+
+test("a site leaves out what Git ignores, unless it is committed, listed or loaded by a page", async () => {
+  const root = project({
+    ".gitignore": "\uFEFF*.sql\r\n!schema.sql\r\n/secrets.json\r\nnotes/\r\n*.css\r\n",
+    "a/.gitignore": "draft*",
+    "index.html": '<link href="/a/made.css?1">',
+    ...emptyFiles(
+      "dump.sql a/b.sql schema.sql secrets.json a/secrets.json notes/index.html a/draft a/made.css prod.env.bak",
+    ),
+  });
+  expect(await sentFiles(root)).toBe("a/made.css a/secrets.json index.html schema.sql");
+  execFileSync("sh", ["-c", "git init -q && git add -f a/b.sql"], { cwd: root, stdio: "ignore" });
+  expect(await sentFiles(root, "notes")).toBe(
+    "a/b.sql a/made.css a/secrets.json index.html notes/index.html schema.sql",
+  );
+});
+
+test.each(["public", "/public/", "public/*", "public/**"])(
+  "a built site is sent whole although Git ignores %s",
+  async (rule) => {
+    const root = project({ ".gitignore": `${rule}\n*.map`, ...emptyFiles("public/index.html public/a/b.js.map") });
+    expect(await sentFiles(join(root, "public"))).toBe("a/b.js.map index.html");
+  },
+);
+
+test("a server gets its ignored build and what its code names, and a key store only if it is listed", async () => {
+  const root = project({
+    ".gitignore": "lib\ndist\ngenerated\n*.sql\nconfig.json\n*.p12",
+    "package.json": '{ "scripts": { "start": "node lib/a.js" } }',
+    "lib/a.js": `import "../generated/a.js"; Bun.file("config.json"); ${HELLO}`,
+    ...emptyFiles("lib/b.txt client/dist/a.js generated/a.js generated/engine config.json dump.sql tls/trust.p12"),
+  });
+  const files = "client/dist/a.js config.json generated/a.js generated/engine lib/a.js lib/b.txt package.json";
+  expect(await sentFiles(root)).toBe(files);
+  for (const path of ["tls/trust.p12", "tls"]) expect(await sentFiles(root, path)).toBe(`${files} tls/trust.p12`);
+  expect(await sentFiles(root, ".")).not.toContain("trust.p12");
+});
+
+test("a new site never publishes an ignored dump, and one of an earlier release keeps its tasks with a warning", async () => {
+  const compose = "name: fn-a\nservices: { a: { x-davit: { function: . } } }";
+  const { client, run, deploy } = await cluster({
+    ".gitignore": "*.sql",
+    "compose.yaml": compose,
+    ...emptyFiles("index.html dump.sql"),
+  });
+  for (const said of [await deploy("."), await deploy("."), await run("deploy", "-d")])
+    expect(said).toContain("Git ignores are not sent: dump.sql.");
+  // Without a coordinator, the specification is that of earlier releases.
+  const { stack: body } = JSON.parse(/^\{.*\}/ms.exec((await run("stack", "config", "--json")).slice(3))?.[0] ?? "");
+  await client("PUT /v1/stacks/{name}", { name: "fn-a", body });
+  expect(await run("deploy", "-d")).toMatch(/may be public: dump.sql.*nothing to change/s);
+  expect(await deploy(".")).toContain("may be public: dump.sql");
 });

@@ -3,17 +3,26 @@
 
 import type { DavitClient } from "../../client/types.ts";
 import type { LoadResult } from "../../compose/load.ts";
-import { FILE_VARIABLES } from "../../core/model/function-files.ts";
+import { FILE_VARIABLES, functionHas } from "../../core/model/function-files.ts";
 import { isServerlessFunction } from "../../core/model/function.ts";
+import type { ContainerSpec } from "../../core/model/service-spec.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */
-export type DeployedForms = ReadonlyMap<string, "bundle" | "folder">;
+export type DeployedForms = ReadonlyMap<string, { readonly isBundle: boolean; readonly sendsIgnored: boolean }>;
+
+/** Whether an earlier release has deployed the function with the files that Git ignores. It may need them. */
+export function sendsIgnoredFiles(container: ContainerSpec | undefined): boolean {
+  return container !== undefined && functionHas(container, "files") && !(FILE_VARIABLES.omitsIgnored in container.env);
+}
 
 export async function findDeployedForms(client: DavitClient, stack: string): Promise<DeployedForms> {
   const functions = (await client("GET /v1/services", { stack })).filter(isServerlessFunction);
   const forms = functions.map(async ({ id, name }) => {
-    const { env } = (await client("GET /v1/services/{ref}", { ref: id })).spec.template.container;
-    return [name.slice(stack.length + 1), FILE_VARIABLES.start in env ? "folder" : "bundle"] as const;
+    const { container } = (await client("GET /v1/services/{ref}", { ref: id })).spec.template;
+    return [
+      name.slice(stack.length + 1),
+      { isBundle: !(FILE_VARIABLES.start in container.env), sendsIgnored: sendsIgnoredFiles(container) },
+    ] as const;
   });
   return new Map(await Promise.all(forms));
 }
@@ -24,7 +33,7 @@ export async function loadInDeployedForms(
   forms: DeployedForms | undefined,
   load: (wholeKeys: readonly string[]) => Promise<LoadResult>,
 ): Promise<LoadResult> {
-  const wholeKeys = keys.filter((key) => forms?.get(key) !== "bundle");
+  const wholeKeys = keys.filter((key) => forms?.get(key)?.isBundle !== true);
   const first = await load(wholeKeys);
   // A new folder that cannot be sent whole may still fit into a bundle. Without a coordinator, any may be a bundle.
   const needsBundle = (key: string): boolean =>

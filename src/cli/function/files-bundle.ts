@@ -10,6 +10,7 @@ import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "../../core/model
 import { type BundleAnalysis, bundleFunction, type BundleResult, type ModulePaths, readSource } from "./bundle.ts";
 import { PATH_PLACEHOLDERS, usesOwnPath, withModulePaths } from "./files-rules.ts";
 import { collectFiles, ownSourcesOf, type Project, projectRootOf } from "./files.ts";
+import { withoutIgnored } from "./ignored-files.ts";
 import { isInPackage } from "./packages-rules.ts";
 import { hasFinishedPage, isFolder, readProject } from "./project.ts";
 import { findUnbundled } from "./unbundled.ts";
@@ -111,7 +112,11 @@ export function functionProject(
   return {
     ...settings,
     root,
-    collect: (request) => (last = collect(request)).files,
+    collect: (request) => {
+      const { files, code } = collect(request);
+      last = { files: withoutIgnored(root, files, request), code };
+      return last.files;
+    },
     collectedEntries: () => last?.files.entries ?? [],
     collectedCode: () => last?.code ?? new Map(),
   };

@@ -19,7 +19,7 @@ import { tryRead } from "../../disk/read-file.ts";
 import { findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
-import { findServerCode } from "./server-code.ts";
+import { findServerCode, isApiScript } from "./server-code.ts";
 import type { Unbundled } from "./unbundled.ts";
 
 /** `root` becomes the function's working directory. `sources` are the bundled files. All paths are absolute. */
@@ -98,6 +98,7 @@ class Collector {
   readonly #limits: FolderLimits;
   readonly #entries = new Map<string, LocalEntry>();
   readonly #names = new Set<string>();
+  readonly #needed = new Set<string>();
   readonly #warnings = new Set<string>();
   /** Folders that must exist if any file is uploaded, so that a path such as `${__dirname}/../public` resolves. */
   readonly #keptFolders = new Set<string>();
@@ -113,6 +114,7 @@ class Collector {
   addAssets(folder: string): string {
     if (statOf(folder)?.isDirectory() !== true) throw new Error(`the folder of assets ${folder} does not exist`);
     const source = realpathSync(folder);
+    this.#needed.add(join(source, "index.html"));
     const target = folderContains(this.#root, source) ? this.#targetOf(source) : OUTSIDE_ASSETS;
     this.#add(source, target, { boundary: target === OUTSIDE_ASSETS ? source : this.#root, isNamedByUser: true });
     return target;
@@ -135,6 +137,7 @@ class Collector {
   addFound(path: string): void {
     const stats = statOf(path);
     if (stats === undefined) return;
+    this.#needed.add(path);
     const target = this.#targetOf(path);
     if (!folderContains(this.#root, path)) {
       if (stats.isFile()) this.#warnings.add(`${target} is not sent, because it is outside the project ${this.#root}`);
@@ -160,7 +163,14 @@ class Collector {
     const serverCode = findServerCode(files);
     const listed = paths.map((path) => this.#targetOf(withRealFolder(path)));
     const found = files.filter((file) => serverCode.has(file) || file.entry.source === sources[0]);
-    const unlisted = found.filter(({ entry }) => !listed.some((path) => folderContains(path, entry.path)));
+    const isUnlisted = ({ entry }: { readonly entry: LocalEntry }): boolean =>
+      !listed.some((path) => folderContains(path, entry.path));
+    const unlisted = found.filter(isUnlisted);
+    const scripts = files.filter((file) => isApiScript(file.path) && !found.includes(file) && isUnlisted(file));
+    if (scripts.length > 0)
+      this.#warnings.add(
+        `every visitor can read ${formatPathList(scripts.map(({ path }) => path))}: scripts in api/ do not run. Move a handler out, and deploy it as a function. Name a browser's script with --files`,
+      );
     if (unlisted.length === 0) return;
     const names = formatPathList(unlisted.map(({ path }) => path));
     // A function that is not bundled whole may need these files to run.
@@ -188,6 +198,7 @@ class Collector {
     return {
       entries: [...this.#entries.values()],
       names: names.sort(),
+      needed: [...this.#needed],
       ...(assets === undefined ? {} : { assets }),
       warnings: [...this.#warnings],
       problems: [],

@@ -19,6 +19,8 @@ export type FunctionSource = {
   readonly flags: FunctionFlags;
   /** The absolute paths of the files from which earlier deployments took variables. */
   readonly secretFiles?: readonly string[];
+  /** Set if the deployed version has the files that Git ignores. */
+  readonly sendsIgnored?: boolean;
 };
 
 /**
@@ -27,7 +29,7 @@ export type FunctionSource = {
  */
 export async function loadFunction(
   context: CliContext,
-  { name, path, flags, secretFiles = [] }: FunctionSource,
+  { name, path, flags, secretFiles = [], sendsIgnored = false }: FunctionSource,
   bundles = new Map<string, BundleResult>(),
 ): Promise<Pick<ComposeResult, "stack" | "merged" | "folders">> {
   const input = {
@@ -41,7 +43,13 @@ export async function loadFunction(
     hash: hashBytes,
     nextRunTime: await context.loadNextRunTime(),
   };
-  const { stack, merged, folders = [], problems, warnings } = await loadWithBundles(context, input, bundles);
+  const {
+    stack,
+    merged,
+    folders = [],
+    problems,
+    warnings,
+  } = await loadWithBundles(context, input, bundles, undefined, !sendsIgnored);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
   const [bundle] = bundles.values();

@@ -62,3 +62,8 @@ export function findServerCode<File extends SiteFile>(files: readonly File[]): R
   });
   return new Set(found);
 }
+
+/** Other hosts run every such file, and no search of its text finds every handler. */
+export function isApiScript(path: string): boolean {
+  return /^api\/.*\.(?:[cm]?[jt]sx?|py|rb|go|rs|sh)$/.test(path);
+}

@@ -19,6 +19,7 @@ import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { findRecordedProject } from "../project/other-project.ts";
 import { sanitize } from "../render/sanitize.ts";
+import { sendsIgnoredFiles } from "./compose-form.ts";
 import { loadForDeployment } from "./files-deploy.ts";
 import { folderContains, isPrivateName } from "./files-rules.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
@@ -51,7 +52,8 @@ export async function loadUpdate(context: CliContext, source: UpdateSource): Pro
       throw error;
     }));
   const secretFiles = deployed === undefined ? [] : findEnvFiles(deployed.service, source);
-  const loaded = await loadForDeployment(context, { name, path, flags, secretFiles });
+  const sendsIgnored = sendsIgnoredFiles(deployed?.service.template.container);
+  const loaded = await loadForDeployment(context, { name, path, flags, secretFiles, sendsIgnored });
   if (kept !== undefined) checkKeepsFiles(name, kept.service, loaded.stack);
   const wranglerVariables = readProject(path, context.cwd).wrangler?.defaults.variables;
   const services = loaded.stack.services.map((spec) => {

@@ -49,12 +49,16 @@ export type FileRequest = {
   readonly hasData: boolean;
   /** The stack's Compose files, and those from which it takes variables and secrets. */
   readonly secretFiles?: readonly string[];
+  /** Whether files that Git ignores are left out. Otherwise they cause only a warning. */
+  readonly omitsIgnored?: boolean;
 };
 
 export type CollectedFiles = {
   readonly entries: readonly LocalEntry[];
   /** The outermost paths that are uploaded, for messages. */
   readonly names: readonly string[];
+  /** The absolute paths that the function is known to use. */
+  readonly needed?: readonly string[];
   /** The path of the assets among the entries. */
   readonly assets?: string;
   /**
@@ -82,6 +86,7 @@ export type FunctionProject = {
   readonly assets: AssetDefaults | undefined;
   /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
   readonly isEarlierForm: boolean;
+  readonly omitsIgnored?: boolean;
   /** Set if the folder is sent as it is. `caches` are the folders among its files that each task can write. */
   readonly asIs?: { readonly variables: Readonly<Record<string, string>>; readonly caches: readonly string[] };
 };
@@ -100,7 +105,9 @@ export function withFiles(
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
   const secretFiles = [...context.secretFiles, ...secretFilesOf(context, context.merged)];
-  const { entries, names, assets, packages, problems, warnings } = project.collect({ ...request, secretFiles });
+  const { omitsIgnored = false } = project;
+  const collected = project.collect({ ...request, secretFiles, omitsIgnored });
+  const { entries, names, assets, packages, problems, warnings } = collected;
   // Without these keys, an old release may have deployed the function. Uploading files would replace its tasks.
   if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
     if (names.length > 0 || problems.length > 0)
@@ -116,15 +123,8 @@ export function withFiles(
     reader.reportWarning(node.at, path, text);
   for (const problem of problems)
     reader.problems.push({ at: node.at, path, kind: "files_not_sent", message: `cannot send its files: ${problem}` });
-  if (fallback !== undefined && problems.length === 0) {
-    const page = posix.join(assets ?? "", fallback);
-    if (
-      assets === undefined ||
-      fallback.startsWith("..") ||
-      !entries.some((entry) => entry.kind === "file" && entry.path === page)
-    )
-      reader.reportProblem(node.at, `${path}.assets.fallback`, `'${fallback}' is not a file in the folder of assets`);
-  }
+  if (fallback !== undefined && problems.length === 0 && !isAsset(collected, fallback))
+    reader.reportProblem(node.at, `${path}.assets.fallback`, `'${fallback}' is not a file in the folder of assets`);
   if (entries.length === 0) return undefined;
   const label = spec.name.slice(context.stack.length + 1);
   const mounts = mountsOf(context, { node, path, label }, { entries, names }, project);
@@ -135,6 +135,7 @@ export function withFiles(
     ...project.asIs?.variables,
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
+    ...(omitsIgnored && { [FILE_VARIABLES.omitsIgnored]: "1" }),
     ...(project.asIs !== undefined && isLarge(entries) && { [FILE_VARIABLES.isLarge]: "1" }),
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
     ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),
@@ -149,6 +150,11 @@ export function withFiles(
       container: { ...container, env, mounts: [...container.mounts, ...mounts] },
     },
   };
+}
+
+function isAsset({ assets, entries }: CollectedFiles, name: string): boolean {
+  if (assets === undefined || name.startsWith("..")) return false;
+  return entries.some(({ kind, path }) => kind === "file" && path === posix.join(assets, name));
 }
 
 function isLarge(entries: readonly LocalEntry[]): boolean {

@@ -13,11 +13,9 @@ import { DATABASE_FILE, MAX_KEY_FILE_BYTES } from "../files.ts";
 import { isInPackage, packageNameOf } from "../packages-rules.ts";
 import { findPackage, type InstalledPackage, listPackageFiles, readManifest } from "../packages.ts";
 import { SOURCE_FILE_PATTERN } from "../project.ts";
-import { topFolderOf } from "./frameworks.ts";
+import { HIDDEN_BUILD_FOLDER, topFolderOf } from "./frameworks.ts";
 import type { Server } from "./start.ts";
 
-/** The hidden folders in which tools keep packages or built pages. */
-const HIDDEN_BUILD_FOLDER = /^\.(?:next|output|nitro|nf3|pnpm|bun|prisma|vite)$/;
 const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----(?:\\[rn]|\s)+[\w+/]{4}/;
 const KEY_STORE = /\.(?:p12|pfx|jks|ppk|tfstate)$/i;
 
@@ -76,8 +74,9 @@ export function collectServerFiles(input: ServerFiles, named: CollectedFiles): C
   };
 }
 
-/** Takes out keys and the stack's secret files, however they came to be among the files. */
-export function withoutSecrets(files: CollectedFiles, { secretFiles = [] }: FileRequest): CollectedFiles {
+/** Takes out the stack's secret files, and the keys that the user has not asked for. */
+export function withoutSecrets(files: CollectedFiles, request: FileRequest): CollectedFiles {
+  const { secretFiles = [] } = request;
   const secrets = new Set(
     secretFiles.filter((path) => existsSync(path) && statSync(path).isFile()).map((path) => realpathSync(path)),
   );
@@ -85,14 +84,35 @@ export function withoutSecrets(files: CollectedFiles, { secretFiles = [] }: File
     if (entry.kind !== "file" || entry.source === undefined || isInPackage(entry.source)) return "sent";
     const source = realpathSync(entry.source);
     if (secrets.has(source)) return "secret";
-    return isKey(source, entry.sizeBytes) ? "key" : "sent";
+    return isKey(source, entry.sizeBytes) && !isRequested(source, entry.path, files, request) ? "key" : "sent";
   });
   const keys = key.map(({ path }) => path);
   return {
     ...files,
     entries: sent,
-    warnings: [...files.warnings, ...warnOf(keys, "keys are not sent", "Use --secret")],
+    warnings: [
+      ...files.warnings,
+      ...warnOf(keys, "keys are not sent", "Use --secret, or name a key store with --files"),
+    ],
   };
+}
+
+/**
+ * Naming a folder asks for its keys too, unless they would be public or it is the whole project. A function of an
+ * earlier release must keep its files.
+ */
+function isRequested(
+  source: string,
+  target: string,
+  { assets }: CollectedFiles,
+  { paths, omitsIgnored }: FileRequest,
+): boolean {
+  const foldersCount = omitsIgnored === true && (assets === undefined || !folderContains(assets, target));
+  return paths
+    .map((path) => realpathSync(path))
+    .some(
+      (path) => path === source || (foldersCount && folderContains(path, source) && relative(path, source) !== target),
+    );
 }
 
 /** Code and pages may show an example of a key. */

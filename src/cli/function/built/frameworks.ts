@@ -67,6 +67,8 @@ export const FRAMEWORKS: readonly Framework[] = [
 
 /** Where other tools put their builds. */
 export const BUILD_FOLDERS: readonly string[] = ["dist", "build", "out", "_site"];
+/** The hidden folders in which tools keep packages or built pages. */
+export const HIDDEN_BUILD_FOLDER = /^\.(?:next|output|nitro|nf3|pnpm|bun|prisma|vite)$/;
 
 export function isSite({ file }: Framework): boolean {
   return file.endsWith(".html");

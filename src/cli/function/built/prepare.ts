@@ -203,7 +203,8 @@ function collect({ root, server, own, written }: ServerProject, request: FileReq
         : files.entries.find(({ path }) => folderContains(assets, path) && !checked.has(path));
     if (exposed !== undefined)
       throw new Error(`every visitor could read ${exposed.path}. Name another folder with --assets`);
-    return files;
+    const starts = [server.entry, server.framework?.file ?? []].flat().map((path) => join(root, path));
+    return { ...files, needed: [...(named.needed ?? []), ...starts, ...own.modules, ...own.files] };
   } catch (error) {
     return { ...named, problems: [reasonOf(error)] };
   }
