@@ -1,4 +1,4 @@
-// Starts the binary in one of its roles: coordinator (`up`), agent, function runtime, a helper process for logs, or
+// Starts the binary in one of its roles: coordinator (`up`), agent, function runtime, a helper process, or
 // CLI. Each role imports its heavy modules only when it runs.
 
 import process from "node:process";
@@ -31,6 +31,10 @@ async function main(argv: readonly string[]): Promise<number> {
     case "log-helper": {
       const { runLogHelper } = await import("../workers/agent/logs/main.ts");
       return await runLogHelper();
+    }
+    case "copy-helper": {
+      const { runCopyHelper } = await import("../workers/agent/copy/main.ts");
+      return await runCopyHelper(argv.slice(1));
     }
     case "match-lines": {
       const { runLineMatcher } = await import("./coordinator/logs/line-matcher.ts");

@@ -98,7 +98,7 @@ function oneOffHandlers(deps: ApiDependencies) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** Turns the exit frame of a failed `docker cp` into an error frame. */
+/** Turns the exit frame of a failed copy into an error frame. */
 function encodeCopyFrame({ type, payload }: ExecFrame): Uint8Array {
   if (type !== EXEC_FRAME.exit) return encodeExecFrame(type, payload);
   const { exitCode, said: errorOutput } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;

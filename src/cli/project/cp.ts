@@ -22,7 +22,7 @@ export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [stri
   docs: {
     brief: "copy files from or to a service's containers: davit cp web:/app/log.txt .",
     fullDescription:
-      "Copies a file or directory from the first running task of a service, or into all its running tasks. 'DIR/.' copies the contents of a directory. The local path '-' means a tar archive on standard input or output. Files outside volumes are lost when a task is replaced.",
+      "Copies a file or directory from the first running task of a service, or into all its running tasks. 'DIR/.' copies the contents of a directory. The local path '-' means a tar archive on standard input or output. An overwritten file keeps its owner, and a new file in a volume belongs to the program's user. Files outside volumes are lost when a task is replaced.",
   },
   parameters: {
     aliases: PROJECT_ALIASES,
@@ -164,7 +164,7 @@ async function writeArchive(stream: ExecStream, archive: AsyncIterable<Uint8Arra
 }
 
 /**
- * Whether the path is a directory in the container. Docker rejects a download of `PATH/.` unless the path is a
+ * Whether the path is a directory in the container. A node rejects a download of `PATH/.` unless the path is a
  * directory. So this function starts such a download, and returns true as soon as any data arrives.
  */
 async function isContainerDirectory(open: OpenArchive, path: string): Promise<boolean> {

@@ -2,9 +2,9 @@
 // format as `exec`.
 
 import type { Duplex } from "node:stream";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, ignoreNotFound } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { TaskStreamRequest } from "../../core/protocol/task-streams.ts";
+import { type CopyRequest, dockerCopyArgv, type TaskStreamRequest } from "../../core/protocol/task-streams.ts";
 import type { AgentClient } from "./client.ts";
 
 /** Throws `not_supported` if the node's agent is too old. */
@@ -24,7 +24,7 @@ export async function openTaskStream(
       case "connect":
         return await client.openFrameStream(node, "connect", { taskId, query: { port: String(request.port) } });
       case "copy":
-        return await client.openFrameStream(node, "hostStream", { query: { argv: JSON.stringify(copyArgv(request)) } });
+        return await openCopy(client, node, request);
     }
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
@@ -35,8 +35,15 @@ export async function openTaskStream(
   }
 }
 
-/** Docker resolves the path inside the container, so the image does not need the `tar` program. */
-function copyArgv({ containerId, path, direction }: TaskStreamRequest & { readonly kind: "copy" }): readonly string[] {
-  const containerPath = `${containerId}:${path}`;
-  return direction === "download" ? ["docker", "cp", containerPath, "-"] : ["docker", "cp", "-", containerPath];
+async function openCopy(
+  client: AgentClient,
+  node: Node,
+  { containerId, path, direction }: CopyRequest,
+): Promise<Duplex> {
+  const query = { containerId, path, direction };
+  const stream = await client.openFrameStream(node, "copyFiles", { query }).catch(ignoreNotFound);
+  return (
+    stream ??
+    (await client.openFrameStream(node, "hostStream", { query: { argv: JSON.stringify(dockerCopyArgv(query)) } }))
+  );
 }

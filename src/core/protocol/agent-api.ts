@@ -23,6 +23,7 @@ import type {
   LoginCheck,
 } from "./image-calls.ts";
 import type { ListLogsRequest, ListLogsResponse, ReadLogsMessage, ReadLogsRequest } from "./log-calls.ts";
+import type { CopyRequest } from "./task-streams.ts";
 import type {
   ActivateRequest,
   ActivateResponse,
@@ -87,6 +88,8 @@ type Messages = {
   attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
   /** Opens a TCP connection to the task's container, on the port given in the query. */
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
+  /** Reads or writes a tar archive, with the frames of `hostStream`. */
+  copyFiles: { request: { query: CopyRequest }; frames: true };
   /** Forwards dashboard connections from the node to the coordinator. `host` is the dashboard's name. See tunnel.ts. */
   dashboardTunnel: { request: { query: { readonly host: string } }; frames: true };
   /**
@@ -154,6 +157,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   exec: { method: "POST", path: "/v1/tasks/{taskId}/exec", scope: "agent:exec" },
   attach: { method: "POST", path: "/v1/tasks/{taskId}/attach", scope: "agent:exec" },
   connect: { method: "POST", path: "/v1/tasks/{taskId}/connect", scope: "agent:exec" },
+  copyFiles: { method: "POST", path: "/v1/containers/files", scope: "agent:host" },
   dashboardTunnel: { method: "POST", path: "/v1/ingress/dashboard", scope: "agent:host" },
   joinTunnel: { method: "POST", path: "/v1/joins", scope: "agent:host" },
   state: { method: "GET", path: "/v1/state", scope: "agent:observe" },

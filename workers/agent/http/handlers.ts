@@ -16,6 +16,7 @@ import { serveAttach } from "./attach.ts";
 import { offerBlobs, receiveBlob } from "./blobs.ts";
 import { serveConnect } from "./connect.ts";
 import type { HttpHandlerContext } from "./context.ts";
+import { serveCopy } from "./copy.ts";
 import { serveExec } from "./exec.ts";
 import { runHostCommand } from "./host-command.ts";
 import { serveHostStream } from "./host-stream.ts";
@@ -94,6 +95,10 @@ const HANDLERS: {
   connect: {
     format: "frames",
     handle: (context, { taskId, query }, socket, head) => serveConnect(context, taskId, query, socket, head),
+  },
+  copyFiles: {
+    format: "frames",
+    handle: (context, { query }, socket, head) => serveCopy(context, query, socket, head),
   },
   dashboardTunnel: {
     format: "frames",

@@ -21,7 +21,14 @@ export async function serveHostStream(
   socket: Duplex,
   initialBytes: Uint8Array,
 ): Promise<void> {
-  const [program = "", ...args] = readArgv(query.get("argv"));
+  await streamProgram(readArgv(query.get("argv")), socket, initialBytes);
+}
+
+export async function streamProgram(
+  [program = "", ...args]: readonly string[],
+  socket: Duplex,
+  initialBytes: Uint8Array,
+): Promise<void> {
   // Use a separate process group, so that all processes of a pipeline can be killed together.
   const child = spawn(program, args, { env: HOST_ENVIRONMENT, detached: true });
   const killGroup = (): void => {
