@@ -1,6 +1,7 @@
 // Defines the interface through which the HTTP API uses the coordinator: read the cluster state, commit commands, read
 // events and the audit log, and call nodes. src/coordinator/backend.ts implements it.
 
+import type { PortSpec } from "../core/model/service-spec.ts";
 import type { Duplex } from "node:stream";
 import type { ControllerStatus } from "../contract/controllers.ts";
 import type { DashboardView } from "../contract/dashboard.ts";
@@ -20,7 +21,15 @@ import type { PackedBackup } from "../core/model/backup.ts";
 import type { ConnectionFailure } from "../core/model/errors.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
 import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
-import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
+import type {
+  AuditDraft,
+  AuditEntry,
+  DavitEvent,
+  Node,
+  SshAddress,
+  Volume,
+  CurrentListener,
+} from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
 import type { DeletePreviousOptions, ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
@@ -280,6 +289,8 @@ export interface Backend {
     onLine: (line: TaskLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
+  /** Asks the nodes that have last reported one of the ports as in use. Leaves out those that do not answer. */
+  currentListeners(ports: readonly PortSpec[]): Promise<ReadonlyMap<NodeId, readonly CurrentListener[]>>;
   /** Asks a node's agent to measure the connection to another node. Takes a few seconds. */
   measurePeer(id: NodeId, peer: NodeId, measureThroughput: boolean): Promise<PeerMeasurement>;
   /** Returns the status of the coordinator's session with a node. */

@@ -28,6 +28,7 @@ import { redactService } from "./redact.ts";
 import { explainView } from "./explain.ts";
 import { withImageDigests } from "./image-digests.ts";
 import { logStream } from "./logs/log-stream.ts";
+import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
 import {
@@ -161,7 +162,8 @@ function wholeSpecHandlers(deps: ApiDependencies) {
     // If the stack is a preview (a stack with an expiry time), a new service expires together with the stack.
     const withExpiry =
       spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
-    const resolved = await withImageDigests(deps.backend, withExpiry, pull);
+    const command = await withCurrentListeners(deps.backend, [spec], withExpiry);
+    const resolved = await withImageDigests(deps.backend, command, pull);
     const { result } = await mutate(deps, actor, action, resolved.command, spec.name);
     const warnings = [...result.warnings, ...resolved.warnings];
     return { ...toView(deps, findService(deps, spec.name)), ...(warnings.length > 0 && { warnings }) };

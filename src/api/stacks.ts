@@ -23,9 +23,10 @@ import { withImageDigests } from "./image-digests.ts";
 import { encryptSecrets } from "./secrets.ts";
 import { serviceViews } from "./service-views.ts";
 import { compareTasks, taskView } from "./tasks.ts";
+import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
-import { checkNotInUse, existingDataWarning, findExistingData, withExistingData } from "./volumes/existing-data.ts";
+import { checkNotInUse, findExistingData, withExistingData } from "./volumes/existing-data.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -90,8 +91,9 @@ function deployHandler(
       spec,
       encryptSecrets(backend, `deploy ${name}`, secrets),
     );
-    const existingData = await findExistingData(deps, actor, spec.volumes);
-    if (query.dryRun !== true) await checkNotInUse(deps, actor, existingData);
+    const isDryRun = query.dryRun === true;
+    const { existingData, warnings: dataWarnings } = await findExistingData(deps, actor, spec.volumes, isDryRun);
+    if (!isDryRun) await checkNotInUse(deps, actor, existingData);
     const incompleteImages = new Set(spec.services.some(hasAssets) ? await findIncompleteImages(deps, name) : []);
     const guardedDeploy = ifStackUnchanged(
       name,
@@ -100,18 +102,18 @@ function deployHandler(
         spec,
         lifetimeOf(query.expiresIn),
         withProject(name, project, (state, context) =>
-          deploy(state, { ...context, source, incompleteImages, isDryRun: query.dryRun === true }),
+          deploy(state, { ...context, source, incompleteImages, isDryRun }),
         ),
         existingData.map(({ volume }) => volume),
       ),
     );
     const { command, warnings: imageWarnings } = await withImageDigests(
       backend,
-      withExistingData(existingData, guardedDeploy),
+      await withCurrentListeners(backend, spec.services, withExistingData(existingData, guardedDeploy), isDryRun),
       query.pull,
     );
-    const warnings = [...imageWarnings, ...existingData.map(existingDataWarning)];
-    if (query.dryRun === true) {
+    const warnings = [...imageWarnings, ...dataWarnings];
+    if (isDryRun) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
       return {
         ...planned,

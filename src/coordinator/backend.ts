@@ -1,6 +1,8 @@
 // Implements the Backend interface, through which the HTTP API reaches the commit queue, the controllers and the nodes.
 // A "world" is the stored state plus runtime data such as node reachability.
 
+import type { PortSpec } from "../core/model/service-spec.ts";
+import { nodesListeningOn } from "../core/commands/published-ports.ts";
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, NodeSessionStatus, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
@@ -66,6 +68,7 @@ export function createBackend(input: BackendInput): Backend {
     nodeState: (id) => input.calls.state(nodeOf(input, id)),
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
+    currentListeners: (ports) => askForListeners(input, ports),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
     encrypt: input.encrypt,
     encryptSecret: input.encryptSecret,
@@ -73,6 +76,16 @@ export function createBackend(input: BackendInput): Backend {
     renewalJitterOf: input.jitterOf,
     ...tokenUseCalls(input),
   };
+}
+
+async function askForListeners(
+  { queue, calls }: BackendInput,
+  ports: readonly PortSpec[],
+): ReturnType<Backend["currentListeners"]> {
+  const answers = await Promise.allSettled(
+    nodesListeningOn(queue.state, ports).map(async (node) => [node.id, await calls.listeners(node)] as const),
+  );
+  return new Map(answers.filter((answer) => answer.status === "fulfilled").map(({ value }) => value));
 }
 
 function tokenUseCalls({ queue, clock }: BackendInput): Pick<Backend, "recordTokenUse" | "tokenLastUsedMs"> {

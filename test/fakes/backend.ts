@@ -25,7 +25,7 @@ import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
 import type { NodeTrafficStats } from "../../src/core/model/traffic-stats.ts";
-import type { AuditEntry, DavitEvent } from "../../src/core/model/records.ts";
+import type { AuditEntry, DavitEvent, CurrentListener } from "../../src/core/model/records.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
 import type { InspectImageResponse } from "../../src/core/protocol/image-calls.ts";
 import { applyChanges, type State, type World } from "../../src/core/model/world.ts";
@@ -104,6 +104,10 @@ class FakeCluster {
   goneVolumes: readonly string[] = [];
   /** The Docker volumes that were created without davit, by the name of their node. */
   readonly foreignVolumes = new Map<string, readonly string[]>();
+  /** What agents answer about their ports, by the name of their node. */
+  readonly listenersByNode = new Map<string, readonly CurrentListener[]>();
+  /** Runs before a node lists its volumes. It may fail or take long. */
+  beforeListing: (node: string) => Promise<void> | void = () => undefined;
   /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
@@ -306,10 +310,13 @@ class FakeCluster {
           for (const line of this.accessLinesOf(id, service)) onLine({ ...line, attempt: 1 });
         },
         dashboardTunnel: async () => new PassThrough(),
+        listeners: async ({ name }) =>
+          this.listenersByNode.get(name) ?? Promise.reject(new DavitError("not_found", "too old")),
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumeStore: {
         list: async (node) => {
+          await this.beforeListing(node.name);
           const existing = [...this.model.state.volume.values()].filter(({ name }) => !this.goneVolumes.includes(name));
           const names = [...existing.map(({ name }) => name), ...(this.foreignVolumes.get(node.name) ?? [])];
           return new Map(names.map((name) => [name, { name, labels: {} }]));

@@ -189,12 +189,12 @@ async function serve(paths: AgentPaths): Promise<number> {
     clusterId: config.clusterId,
   };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
-  const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
-  const httpContext = { core, dashboard, engine, ingress, images, folders, volumes, volumeStore, logArchive };
+  const httpContext = { core, engine, ingress, images, folders, volumes, volumeStore, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
     ...httpContext,
+    engineSocket: paths.engineSocket,
     ...lowerPriorityOption(core),
-    volumeOperationDeps,
+    dashboard: new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress }),
     stagedImages: new StagedImages(`${paths.stateDir}/staged-images`, images, core.clock),
     joins: createJoinTunnel(paths, groupId),
   });

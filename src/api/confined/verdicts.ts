@@ -20,6 +20,8 @@ export const BACKEND_VERDICTS = {
   startLineMatcher: "pass",
   encryptSecret: "pass",
   renewalJitterOf: "pass",
+  // Only commands get the answer, and they name no program or container to the token.
+  currentListeners: "pass",
   // The status reads these, and then leaves out the problems that are not about the token's stacks.
   controllers: "pass",
   storageStatus: "pass",

@@ -16,9 +16,9 @@ import { observe } from "../../core/volumes/observe.ts";
 import { pinOf } from "../../core/facts/copies.ts";
 import { putPin } from "../../core/volumes/copy-list.ts";
 
-/** A node whose Docker hangs must not hold up a deployment for long. */
+/** For a node without whose answer the deployment goes on. */
 const ANSWER_TIMEOUT_MS = 3_000;
-/** The check writes to the disk, and a deployment fails without its answer. */
+/** A deployment fails without such an answer, so a busy node gets time. */
 const CHECK_TIMEOUT_MS = 20_000;
 
 /** `volume` is the declared name. `dockerVolume` differs from it if each replica has its own volume. */
@@ -28,13 +28,17 @@ export type ExistingData = {
   readonly nodes: readonly Node[];
 };
 
-/** Call it before the deployment, because its tasks create Docker volumes with these names. */
+/**
+ * Call it before the deployment, because its tasks create Docker volumes with these names. Unless it is a dry run, it
+ * rejects if a working node does not answer. The warnings name the data, and the nodes that could not be asked.
+ */
 export async function findExistingData(
   deps: ApiDependencies,
   actor: Actor,
   volumes: readonly VolumeSpec[],
-): Promise<readonly ExistingData[]> {
-  const { state, presence } = deps.backend.world();
+  isDryRun: boolean,
+): Promise<{ readonly existingData: readonly ExistingData[]; readonly warnings: readonly string[] }> {
+  const { state } = deps.backend.world();
   const candidates = volumes
     .filter((volume) => !volume.external && uncopyableReason(volume) === undefined && !volumeExists(state, volume.name))
     .map(({ name, perReplica }) => ({ volume: name, dockerVolume: perReplica === true ? `${name}.1` : name }))
@@ -42,14 +46,31 @@ export async function findExistingData(
       ({ dockerVolume }) =>
         !state.volumeDeletion.has(dockerVolume) && keptDataWarning(state, dockerVolume) === undefined,
     );
-  if (candidates.length === 0) return [];
+  if (candidates.length === 0) return { existingData: [], warnings: [] };
   const names = candidates.map(({ dockerVolume }) => dockerVolume);
-  const nodes = [...state.node.values()].filter(({ id }) => presence.get(id) === "ready");
-  const found = await Promise.all(nodes.map((node) => volumesOn(deps, actor, node, names)));
-  return candidates.flatMap((candidate) => {
+  // Compose has no Docker volume for a local path, so nothing is missed there.
+  const named = candidates
+    .map(({ volume }) => volume)
+    .filter((name) => volumes.some((spec) => spec.name === name && spec.folder === undefined));
+  const nodes = [...state.node.values()].filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
+  const found = await Promise.all(
+    nodes.map((node) => volumesOn(deps, actor, node, names, !isDryRun && named.length > 0)),
+  );
+  const existingData = candidates.flatMap((candidate) => {
     const withData = nodes.filter((_, index) => found[index]?.includes(candidate.dockerVolume));
     return withData.length === 0 ? [] : { ...candidate, nodes: withData };
   });
+  const unasked = nodes.filter((_, index) => found[index] === undefined);
+  return { existingData, warnings: [...existingData.map(existingDataWarning), ...unaskedWarnings(unasked, named)] };
+}
+
+function unaskedWarnings(nodes: readonly Node[], volumes: readonly string[]): readonly string[] {
+  if (nodes.length === 0 || volumes.length === 0) return [];
+  const names = nodes.map(({ name }) => name).sort();
+  const use = `davit volume use ${volumes.length === 1 ? volumes.join() : "VOLUME"} --node ${names.length === 1 ? names.join() : "NODE"}`;
+  return [
+    `${names.join(", ")} could not be asked for a Docker volume ${volumes.join(" or ")}, so the service starts without any data that is there. To use such data, run ${use} when the node is back`,
+  ];
 }
 
 /** Rejects unless each node confirms that no container still writes to its data. */
@@ -106,7 +127,7 @@ export function withExistingData<Result>(existing: readonly ExistingData[], comm
   };
 }
 
-export function existingDataWarning({ volume, dockerVolume: name, nodes }: ExistingData): string {
+function existingDataWarning({ volume, dockerVolume: name, nodes }: ExistingData): string {
   const names = nodes.map((node) => node.name).sort();
   const start = `a Docker volume ${name} already exists on ${names.join(", ")}`;
   const use = `davit volume use ${name} --node ${names.length === 1 ? names.join() : "NODE"}`;
@@ -117,18 +138,30 @@ export function existingDataWarning({ volume, dockerVolume: name, nodes }: Exist
     : `${start}. The service gets the data of one of them. To choose, run ${use}`;
 }
 
-/** Returns those of the volumes that have files on the node, or none if it does not answer in time. */
-function volumesOn(
+/** Returns those of the volumes that have files on the node, or undefined if it cannot be asked. */
+async function volumesOn(
   { backend, options, nodeStreamLimits }: ApiDependencies,
   actor: Actor,
   node: Node,
   names: readonly string[],
-): Promise<readonly string[]> {
-  const found = nodeStreamLimits
+  needsAnswers: boolean,
+): Promise<readonly string[] | undefined> {
+  const isReady = (): boolean => backend.world().presence.get(node.id) === "ready";
+  if (!isReady()) return undefined;
+  // An edge node stays ready while its link is down.
+  const mustAnswer = needsAnswers && node.edge === undefined && node.availability === "active";
+  const timeoutMs = mustAnswer ? CHECK_TIMEOUT_MS : ANSWER_TIMEOUT_MS;
+  const request = nodeStreamLimits
     .during(actor, node, () => backend.missingVolumes(node.id, names, "or empty"))
-    .then(
-      (missing) => names.filter((name) => !missing.includes(name)),
-      () => [],
-    );
-  return answerWithin(options.clock, ANSWER_TIMEOUT_MS, found, []);
+    .catch((error: unknown) => ({ error }));
+  const timeout = { error: new Error(`it did not answer within ${timeoutMs / 1_000} s`) };
+  const answer = await answerWithin(options.clock, timeoutMs, request, timeout);
+  if (!("error" in answer)) return names.filter((name) => !answer.includes(name));
+  const isTooOld = answer.error instanceof DavitError && answer.error.code === "not_supported";
+  if (!mustAnswer || isTooOld || !isReady()) return undefined;
+  throw new DavitError(
+    "unavailable",
+    `cannot deploy: cannot check whether ${node.name} already has data for ${names.join(", ")}: ${reasonOf(answer.error)}`,
+    { hint: `run the command again. To deploy without that node, first run davit node pause ${node.name}` },
+  );
 }

@@ -4,7 +4,7 @@ import type { Duplex } from "node:stream";
 import type { PeerMeasurement } from "../../core/mesh/evaluate-peer.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { NodeTrafficStats } from "../../core/model/traffic-stats.ts";
-import type { Node } from "../../core/model/records.ts";
+import type { CurrentListener, Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery } from "../../core/protocol/agent-api.ts";
 import type { TaskStreamRequest } from "../../core/protocol/task-streams.ts";
 import type {
@@ -63,6 +63,8 @@ export type AgentCalls = {
   dashboardTunnel(node: Node, host: string): Promise<Duplex>;
   /** Returns the agent's internal state as JSON. */
   state(node: Node): Promise<unknown>;
+  /** Rejects with `not_found` if the agent is too old. */
+  listeners(node: Node): Promise<readonly CurrentListener[]>;
   /** Returns the ingress traffic statistics of each service on the node. */
   trafficStats(node: Node): Promise<NodeTrafficStats>;
   /**
@@ -95,6 +97,7 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
     dashboardTunnel: (node, host) => client.openFrameStream(node, "dashboardTunnel", { query: { host } }),
     state: (node) => client.requestJson(node, "state", {}, timeoutFor(node, STATE_TIMEOUT_MS)),
     trafficStats: (node) => client.requestJson(node, "trafficStats", {}, STATS_TIMEOUT_MS),
+    listeners: (node) => client.requestJson(node, "listeners", {}, STATS_TIMEOUT_MS),
     usage: (node) => client.requestJson(node, "usage", {}, STATS_TIMEOUT_MS),
     accessLog: (node, query, onLine, signal) => client.streamLines(node, "accessLog", { query }, onLine, signal),
     measurePeer: (node, peer, withThroughput) =>

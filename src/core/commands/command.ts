@@ -3,8 +3,8 @@
 
 import type { VersionSource } from "../../contract/service-spec.ts";
 import type { NextRunTime } from "../model/job.ts";
-import type { IdSource } from "../model/ids.ts";
-import type { AuditDraft, Change, EventDraft, RecordKind } from "../model/records.ts";
+import type { IdSource, NodeId } from "../model/ids.ts";
+import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../model/records.ts";
 import type { SecretSettings } from "../model/secret.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
@@ -39,6 +39,8 @@ export type CommandContext = {
   readonly isDryRun?: boolean;
   /** Set for the deployment of a function with assets: the references of the stack's images that lack layers. */
   readonly incompleteImages?: ReadonlySet<string>;
+  /** What nodes have just said about their ports. It counts instead of their last reports. */
+  readonly listeners?: ReadonlyMap<NodeId, readonly CurrentListener[]>;
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;
   /** Set if the limits apply to all stacks of the caller's pattern together. */

@@ -9,7 +9,7 @@ import { nodesAroundTasks } from "../facts/nodes.ts";
 import { nodesForTemplates } from "../facts/node-constraints.ts";
 import { DavitError } from "../model/errors.ts";
 import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/published-port.ts";
-import { DEFAULT_MESH_PORT, type Listener, TUNNEL_PORT } from "../model/records.ts";
+import { DEFAULT_MESH_PORT, type CurrentListener, type Listener, type Node, TUNNEL_PORT } from "../model/records.ts";
 import { type Cidr, contains, parseCidr } from "../model/ip-address.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { findCluster, type State } from "../model/world.ts";
@@ -28,11 +28,11 @@ export function assignPublishedPorts(
   state: State,
   stack: string | undefined,
   specs: readonly ServiceSpec[],
-  { isConfined = false }: Pick<CommandContext, "isConfined"> = {},
+  { isConfined = false, listeners: currentListeners }: Pick<CommandContext, "isConfined" | "listeners"> = {},
 ): ReadonlyMap<string, readonly PublishedPort[]> {
   const services = [...state.service.values()];
   const usedPorts = new PortClaims([...otherStacksPorts(state, stack), ...stackHostPorts(specs)]);
-  const listeners = new PortClaims(hostListenerPorts(state, specs, isConfined));
+  const listeners = new PortClaims(hostListenerPorts(state, specs, isConfined, currentListeners));
   const currentPorts = new Map(services.map((service) => [service.name, service.ports ?? []]));
   const assignedPorts = new Map<string, PublishedPort[]>();
   // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
@@ -65,6 +65,16 @@ export function assignPublishedPorts(
   return assignedPorts;
 }
 
+/** Returns the nodes that have last reported a program on one of the ports. */
+export function nodesListeningOn(state: State, ports: readonly PortSpec[]): readonly Node[] {
+  const isWanted = ({ port, protocol }: Listener): boolean =>
+    ports.some((spec) => spec.protocol === protocol && port >= spec.published.from && port <= spec.published.to);
+  return [...state.node.values()].filter(
+    ({ id, confirmedDeadAtMs }) =>
+      confirmedDeadAtMs === undefined && state.nodeStatus.get(id)?.listeners?.some(isWanted),
+  );
+}
+
 function usedByService(port: PublishedPort, name: string): UsedPort {
   return { ...port, usedByText: `already published by ${name}` };
 }
@@ -95,7 +105,12 @@ function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
  * Returns the ports that programs on the hosts listen on, plus the ports of the network between the nodes (the mesh).
  * Publishing one of these ports would divert its connections to the service.
  */
-function hostListenerPorts(state: State, specs: readonly ServiceSpec[], hidesPrograms: boolean): readonly UsedPort[] {
+function hostListenerPorts(
+  state: State,
+  specs: readonly ServiceSpec[],
+  hidesPrograms: boolean,
+  current: CommandContext["listeners"],
+): readonly UsedPort[] {
   const { cluster: clusters, nodeStatus } = state;
   const [cluster] = clusters.values();
   const pool = cluster === undefined ? undefined : parseCidr(cluster.addressPool);
@@ -109,11 +124,13 @@ function hostListenerPorts(state: State, specs: readonly ServiceSpec[], hidesPro
   // A site publishes only the ports of services that run there.
   const tasks = nodesForTemplates(state, templates).map(({ id }) => ({ nodeId: id }));
   const nodePorts = nodesAroundTasks(state, tasks).flatMap(({ id, name, confirmedDeadAtMs }) => {
-    const listeners = confirmedDeadAtMs === undefined ? (nodeStatus.get(id)?.listeners ?? []) : [];
+    const listeners: readonly CurrentListener[] =
+      confirmedDeadAtMs === undefined ? (current?.get(id) ?? nodeStatus.get(id)?.listeners ?? []) : [];
     return listeners
       .filter((listener) => !isInAddressPool(listener, pool))
       .map((listener): UsedPort => {
-        const process = listener.process === undefined || hidesPrograms ? "" : ` by ${listener.process}`;
+        const owner = listener.container === undefined ? listener.process : `the container ${listener.container}`;
+        const process = owner === undefined || hidesPrograms ? "" : ` by ${owner}`;
         return { ...bindingOf(listener), usedByText: `in use on ${name}${process}`, node: name };
       });
   });

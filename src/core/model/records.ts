@@ -546,6 +546,9 @@ export type Listener = {
   readonly process?: string;
 };
 
+/** A listener that its node has just confirmed. `container` is set if Docker listens for a container. */
+export type CurrentListener = Listener & { readonly container?: string };
+
 export type NodeStatus = {
   readonly id: NodeId;
   readonly bootId: string;

@@ -4,6 +4,7 @@
 
 import type { PeerMeasurement } from "../mesh/evaluate-peer.ts";
 import type { DataHistory } from "../model/data-history.ts";
+import type { CurrentListener } from "../model/records.ts";
 import type { NodeTrafficStats } from "../model/traffic-stats.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
 import type {
@@ -101,6 +102,7 @@ type Messages = {
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
   trafficStats: { request: object; json: NodeTrafficStats };
+  listeners: { request: object; json: readonly CurrentListener[] };
   usage: { request: object; json: UsageReading };
   hostCommand: { request: { bytes: ByteStream }; json: HostCommandResult };
   hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
@@ -163,6 +165,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   state: { method: "GET", path: "/v1/state", scope: "agent:observe" },
   peers: { method: "GET", path: "/v1/peers", scope: "agent:observe" },
   trafficStats: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },
+  listeners: { method: "GET", path: "/v1/listeners", scope: "agent:observe" },
   usage: { method: "GET", path: "/v1/usage", scope: "agent:observe" },
   hostCommand: { method: "POST", path: "/v1/host/command", scope: "agent:host" },
   hostStream: { method: "POST", path: "/v1/host/stream", scope: "agent:host" },

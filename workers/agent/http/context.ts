@@ -20,6 +20,7 @@ export type HttpHandlerContext = {
   readonly stagedImages: StagedImages;
   readonly folders: NodeFolders;
   readonly engine: ContainerEngine & AttachedContainers;
+  readonly engineSocket: string;
   readonly logArchive: LogArchive;
   /** Lowers the CPU and disk priority of a log search. */
   readonly lowerPriority?: VolumeOperationDeps["lowerPriority"];

@@ -11,6 +11,7 @@ import type {
   QueryReader,
 } from "../../../src/core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
+import { withContainerNames } from "../engine/port-containers.ts";
 import { sendAccessLog } from "./access-log.ts";
 import { serveAttach } from "./attach.ts";
 import { offerBlobs, receiveBlob } from "./blobs.ts";
@@ -111,6 +112,14 @@ const HANDLERS: {
   state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLongRunning: true, handle: ({ core }, { query }) => handleMeasurePeer(core, query) },
   trafficStats: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },
+  listeners: {
+    format: "json",
+    handle: async ({ core, engineSocket }) => {
+      // The planner needs them too, for ports in host mode.
+      core.sendNodeReport();
+      return await withContainerNames(engineSocket, (await core.readNodeInfo()).listeners ?? []);
+    },
+  },
   usage: { format: "json", handle: readUsage },
   hostCommand: { format: "json", isLongRunning: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
   hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },
