@@ -102,7 +102,7 @@ test("a task that neither fails nor becomes healthy is reported as a problem aft
   serving.backend.model.nowMs += 9 * MINUTE_MS;
   expect(await problemsOf(serving)).toEqual([]);
   serving.backend.model.nowMs += 2 * MINUTE_MS;
-  expect(await problemsOf(serving)).toMatchObject([{ cause: "slow_start", summary: "does not run" }]);
+  expect(await problemsOf(serving)).toMatchObject([{ cause: "slow_start", summary: "is not healthy yet" }]);
 });
 
 test("a failed and paused update is reported as a problem until it is rolled back", async () => {
