@@ -17,7 +17,7 @@ const FAILING = { ok: false, output: "no response" };
 
 async function started(changes: Partial<TaskAssignment>): Promise<AgentWorld> {
   const world = await new AgentWorld().start();
-  world.listeners = ["127.0.0.1:5432", "any:4369"];
+  world.listeners = ["127.0.0.1:5432", "any:4369", "any:25672", "any:41234"];
   await world.assign(taskAssignmentOf(1, changes));
   return world;
 }

@@ -50,12 +50,18 @@ export function isLoopback(address: string): boolean {
   return address.startsWith("127.") || address === "00000000000000000000000001000000";
 }
 
-/** Erlang's runtime opens these ports for its peers, long before a program such as RabbitMQ has started. */
-const RUNTIME_PORTS: ReadonlySet<string> = new Set(["4369/tcp", "25672/tcp"]);
+/**
+ * Erlang's runtime opens this port, and high ones for its peers and helpers, long before a program such as RabbitMQ has
+ * started.
+ */
+const ERLANG_MAPPER_PORT = 4_369;
+const FIRST_ERLANG_PEER_PORT = 25_672;
 
-/** Whether the socket shows that a program has started. A database's temporary server listens at most on loopback. */
-export function isForClients({ address, port }: ListeningSocket): boolean {
-  return !isLoopback(address) && !RUNTIME_PORTS.has(port);
+/** Whether the sockets show that a program has started. A database's temporary server listens at most on loopback. */
+export function listensForClients(sockets: readonly ListeningSocket[]): boolean {
+  const ports = sockets.filter(({ address }) => !isLoopback(address)).map(({ port }) => Number.parseInt(port, 10));
+  if (!ports.includes(ERLANG_MAPPER_PORT)) return ports.length > 0;
+  return ports.some((port) => port !== ERLANG_MAPPER_PORT && port < FIRST_ERLANG_PEER_PORT);
 }
 
 /** Reads the listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */

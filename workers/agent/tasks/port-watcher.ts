@@ -3,7 +3,7 @@
 
 import { deepEqual } from "../../../src/core/model/canonical.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import { isForClients, type ListeningSocket, SOCKET_TABLES, type SocketTable } from "../host/listening.ts";
+import { type ListeningSocket, listensForClients, SOCKET_TABLES, type SocketTable } from "../host/listening.ts";
 import { CLOSED_AFTER_MS, reachablePorts } from "../plan/ports.ts";
 import type { PortScan, PortTarget } from "../plan/types.ts";
 
@@ -58,7 +58,7 @@ export class PortWatcher {
 
   /** Whether anything listens for clients in the network of this process now. */
   listens(pid: number): boolean {
-    return SOCKET_TABLES.some((table) => this.#reader.listeners(pid, table).some(isForClients));
+    return listensForClients(SOCKET_TABLES.flatMap((table) => this.#reader.listeners(pid, table)));
   }
 
   /** Watches these targets and no others. */
@@ -119,7 +119,7 @@ function isSameWatch(a: PortTarget, b: Omit<PortTarget, "isAwaited">): boolean {
 
 /** One of the target's own ports counts on any address. */
 function hasListener({ ports }: PortTarget, sockets: readonly ListeningSocket[]): boolean {
-  return sockets.some((socket) => isForClients(socket) || ports.includes(Number.parseInt(socket.port, 10)));
+  return listensForClients(sockets) || sockets.some((socket) => ports.includes(Number.parseInt(socket.port, 10)));
 }
 
 function openPorts({ ports }: PortTarget, sockets: readonly ListeningSocket[]): readonly number[] {
