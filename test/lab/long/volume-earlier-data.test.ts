@@ -24,7 +24,7 @@ afterAll(() => cluster.down());
 async function deploy(target: Cluster): Promise<void> {
   const stack = new LabStack(target, "old");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "0s" };
-  const backup = { repository: "n1:/srv/backups", keep: { last: 1 } };
+  const backup = { repository: "n1:/srv/backups", keep: { last: 2 } };
   await stack.mustDeploy({ db }, { data: { "x-davit": { backup } } });
 }
 
@@ -56,8 +56,8 @@ test("the `keep` setting does not remove the backup from before a volume restore
   await coordinator.must(["volume", "restore", "old_data", "--yes"]);
   expect(await backUp()).toEqual([true, true, true, false]);
   expect(await backUp()).toEqual([true, true, true, false, false]);
-  // Today's first and last stay, and the one before them. Midnight may add one.
-  expect((await backUp("--force")).join()).toMatch(/^false(,false){2,3}$/);
+  // Today's first and last two stay, and the one before them. Midnight may add one.
+  expect((await backUp("--force")).join()).toMatch(/^false(,false){3,4}$/);
 }, 900_000);
 
 test("the backup of another cluster in the same repository is neither removed nor restored by mistake", async () => {
