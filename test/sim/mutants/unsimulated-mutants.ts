@@ -116,10 +116,10 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     test: { file: "test/cli/volume-old-data.test.ts", title: "keeps a volume that its stack has declared as external" },
   },
   {
-    name: "an emptied volume pushes out the snapshot of a failed backup",
-    in: "withRecentBackups",
-    find: "({ atMs }) =>",
-    replace: "({ atMs, isIncomplete }) => !isIncomplete &&",
+    name: "an emptied volume pushes out the snapshot of an unrecorded backup",
+    in: "recentBackups",
+    find: "(standsForDay || precedesLoss)",
+    replace: "standsForDay",
     test: { file: BACKUPS, title: "does not push out the full snapshot" },
   },
   {
@@ -204,9 +204,9 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a short keep removes the last backup from before an unnoticed loss of data",
-    in: "withRecentBackups",
-    find: "recent.length + 1",
-    replace: "recent.length",
+    in: "recentBackups",
+    find: "nextMs > createdAtMs",
+    replace: "atMs > createdAtMs",
     test: { file: BACKUPS, title: "emptied and filled again" },
   },
   {
