@@ -235,6 +235,8 @@ export interface Backend {
   /** Reads the data of a volume on a node as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   listFiles(id: NodeId, volume: Volume): Promise<readonly ListedFile[]>;
+  /** Asks a node whether a task has written to the files that were sent for a volume. */
+  hasWrites(id: NodeId, volume: Volume): Promise<boolean>;
   /**
    * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. With
    * `deletePrevious`, the volume's existing files are deleted if the disk cannot hold both the old and the new data.

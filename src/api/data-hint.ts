@@ -1,7 +1,7 @@
 // Builds the hint for a task that cannot run because its volume's data is unavailable. The task cannot move to another
 // node, so the usual hints about placement and lost nodes would mislead. Pure.
 
-import { folderTiesOf, leavingAdvice, nodeOfPin, type TiedTask, unpinnedLine } from "../core/facts/host-folders.ts";
+import { folderTiesOf, nodeOfPin, type TiedTask, unpinnedLine } from "../core/facts/host-folders.ts";
 import { volumeNames } from "../core/facts/per-replica-volumes.ts";
 import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "../core/facts/copies.ts";
 import { engineDownCondition, nodeName } from "../core/facts/nodes.ts";
@@ -9,7 +9,7 @@ import { templateOf } from "../core/facts/tasks.ts";
 import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
 import { isOnlyReplicaLeft } from "../core/facts/volume-replicas.ts";
 import type { Node, Service, Task, Volume } from "../core/model/records.ts";
-import type { World } from "../core/model/world.ts";
+import type { World, State } from "../core/model/world.ts";
 import { unavailableFolders } from "../core/place/place.ts";
 import { recoveryAdvice } from "../core/volumes/data-advice.ts";
 import { addDataHostCommand } from "../core/facts/add-again.ts";
@@ -17,6 +17,9 @@ import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 import { earlierDataNodesOf } from "../core/facts/removed-volumes.ts";
 import { targetNodeProblem } from "../core/place/volume-move.ts";
+import { leavingAdvice } from "../core/facts/task-data.ts";
+import { imageVolumePinsOf } from "../core/facts/image-volumes.ts";
+import type { FolderPin } from "../core/model/volume-pin.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
 export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Task | undefined): string | undefined {
@@ -31,17 +34,32 @@ export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Tas
 
 export function unavailableFolderHint(world: World, task: TiedTask): string | undefined {
   const ties = unavailableFolders(world, folderTiesOf(world.state, task));
-  const pin = ties[0]?.pins[0];
-  if (pin === undefined) return undefined;
+  const [tie] = ties;
+  const pin = tie?.pins[0];
+  if (tie === undefined || pin === undefined) return undefined;
+  const { state } = world;
   const { nodeName: name } = pin;
-  const node = nodeOfPin(world.state, pin);
-  const repair =
-    node === undefined
-      ? `add the host again under the name ${name}`
-      : node.availability === "active" && node.confirmedDeadAtMs === undefined
-        ? `bring ${name} back`
-        : `once ${name} is ready for tasks, run davit node activate ${name}`;
-  return `${repair}. To go on without that host, ${leavingAdvice(name)}. If the data does not matter or all nodes share it, give ${ties[0]?.service} ${unpinnedLine(ties)}`;
+  const imageVolume = imageVolumePinsOf(state).find((one) => one === pin)?.volumes[tie.target];
+  const canLeave = imageVolume === undefined || world.presence.get(nodeOfPin(state, pin)?.id ?? pin.nodeId) === "ready";
+  const data = {
+    kind: imageVolume ? "imageVolume" : "hostFolder",
+    source: imageVolume ?? tie.path,
+    target: tie.target,
+  } as const;
+  const ways = [...(canLeave ? [leavingAdvice(data)] : []), `start without the data with node.hostname != ${name}`];
+  return `${repairAdvice(state, pin)}. To go on without that host, ${ways.join(", or ")}. If the data does not matter or all nodes share it, give ${tie.service} ${unpinnedLine(ties)}`;
+}
+
+function repairAdvice(state: State, pin: FolderPin): string {
+  const { nodeName: name } = pin;
+  const node = nodeOfPin(state, pin);
+  if (node === undefined)
+    return state.node.values().some((other) => other.name === name)
+      ? `${name} is another host now, without that data: to start there, run davit node activate ${name}`
+      : `add the host again under the name ${name}`;
+  return node.availability === "active" && node.confirmedDeadAtMs === undefined
+    ? `bring ${name} back`
+    : `once ${name} is ready for tasks, run davit node activate ${name}`;
 }
 
 /** Returns the hints for all of these volumes whose data is unavailable, because each has its own copies and backups. */

@@ -8,6 +8,9 @@ import { nodeSupports } from "../core/model/features.ts";
 import type { Backend } from "./backend.ts";
 import { isPlacedOtherwise } from "../core/facts/host-folders.ts";
 import { tyingImagePaths } from "../core/facts/image-volumes.ts";
+import { dataOf } from "../core/facts/task-data.ts";
+import type { State } from "../core/model/world.ts";
+import type { Service } from "../core/model/records.ts";
 
 /** Examines one running container of each service. Leaves out services whose node does not answer. */
 export async function unmountedVolumes(backend: Backend, stack: string): Promise<readonly UnmountedVolumeView[]> {
@@ -19,7 +22,10 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
     const { state } = backend.world();
     const service = state.service.get(version.serviceId);
     const isKept = nodeSupports(state, nodeId, "localPaths");
-    const mayTie = service !== undefined && state.node.size > 1 && !isPlacedOtherwise(state, version.spec.template);
+    const mayTie =
+      service !== undefined &&
+      state.node.size > 1 &&
+      (!isPlacedOtherwise(state, version.spec.template) || hasOnlyConfiguration(state, service));
     const tiesService = (path: string): boolean =>
       mayTie && tyingImagePaths({ ...version.spec, mode: service.mode }, [path]).length > 0;
     return (inspection?.volumes ?? [])
@@ -27,4 +33,9 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
       .map((path) => ({ service: version.spec.name, path, ...(isKept && { tiesService: tiesService(path) }) }));
   });
   return (await Promise.all(views)).flat();
+}
+
+function hasOnlyConfiguration(state: State, service: Service): boolean {
+  const volumes = dataOf(state, service).filter(({ kind }) => kind === "volume");
+  return volumes.length > 0 && !volumes.some(({ isAwaited }) => isAwaited);
 }

@@ -38,6 +38,8 @@ import { serviceProblem } from "./service-problem.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { toIsoTime } from "./view-helpers.ts";
+import { dataOf } from "../core/facts/task-data.ts";
+import { nodeName } from "../core/facts/nodes.ts";
 
 export function tasksOf(world: World, serviceId: string): readonly Task[] {
   return [...world.state.task.values()].filter((task) => task.serviceId === serviceId);
@@ -177,6 +179,7 @@ export function serviceView(
     ...optionalField("rolloutState", rollout?.state),
     ...(service.idleReplicas === undefined ? {} : { asleep: true as const }),
     ...optionalField("autoscale", version.spec.autoscale),
+    ...hostDataField(state, service),
     ...folderNodesField(service.keepsHostTies && folderNodeNamesOf(state, service, version.spec)),
     ...optionalField("stopped", service.stopped),
     waiting: uniqueByFrequency(activeTasks.flatMap((task) => (task.waitReason === undefined ? [] : [task.waitReason]))),
@@ -260,6 +263,13 @@ export function endpointsView(state: State, service: Service, tasks: readonly Ta
       standing,
     })),
   };
+}
+
+function hostDataField(state: State, service: Service): Pick<ServiceView, "hostData"> {
+  const hostData = dataOf(state, service).flatMap(({ kind, source, target, nodeId }) =>
+    kind === "volume" ? [] : { kind, source, target, node: nodeName(state, nodeId) },
+  );
+  return hostData.length === 0 ? {} : { hostData };
 }
 
 function folderNodesField(folderNodes: readonly string[] = []): Pick<ServiceView, "folderNodes"> {

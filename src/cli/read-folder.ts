@@ -21,11 +21,10 @@ import {
   MAX_FOLDER_BYTES,
   MAX_FOLDER_ENTRIES,
   MAX_FOLDER_FILES,
+  PLACEHOLDERS,
 } from "../core/model/folder-contents.ts";
 import { type LocalEntry, MAX_MOUNTED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../core/model/stored-folder.ts";
 
-/** Placeholder files, whose only purpose is to keep an empty directory in a Git repository. */
-const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitignore"]);
 const PERMISSION_BITS = 0o777;
 
 type Limits = { readonly files: number; readonly bytes: number; readonly entries: number };

@@ -17,6 +17,8 @@ const volumeMountSchema = z.strictObject({
   subpath: optional(text),
   /** Gives each replica its own volume: `<volume>.1`, `<volume>.2`. If absent, all replicas use the same volume. */
   perReplica: optional(z.literal(true)),
+  /** For a local file or folder: which of its edits the tasks get. The coordinator sets it. Absent for the first files. */
+  edit: optional(text),
 });
 export type VolumeMount = Infer<typeof volumeMountSchema>;
 

@@ -386,6 +386,8 @@ export const volumeSpecSchema = z.strictObject({
       image: optional(text),
       /** Identifies that content. For a volume that exists, it states that the volume has got this content too. */
       digest: optional(z.string().max(64)),
+      /** With `digest`: the volume has not got this content yet. Its services get a new version with it. */
+      isEdit: optional(z.boolean()),
       /** True if the path is a single file. */
       isFile: optional(z.boolean()),
       /** True if the Compose file declares the volume with the folder as its `device`. */

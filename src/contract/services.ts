@@ -135,6 +135,10 @@ const serviceFields = {
   autoscale: optional(autoscaleSpecSchema),
   /** The names of the nodes that the service stays on, because its data is in their folders. */
   folderNodes: optional(z.array(text)),
+  /** The data that davit cannot copy. `source` is the host's folder, or the Docker volume for an image's VOLUME. */
+  hostData: optional(
+    z.array(z.object({ kind: z.enum(["hostFolder", "imageVolume"]), source: text, target: text, node: text })),
+  ),
   /** Set if a user has stopped the service. */
   stopped: optional(z.literal(true)),
   /** The reasons why tasks have no node, most frequent first. */

@@ -29,6 +29,8 @@ const volumeSchema = z
      * project's directory.
      */
     folder: optional(text),
+    /** Set if it has only the files that were deployed, and follows its services to other nodes. */
+    isConfiguration: optional(z.literal(true)),
     /** Names of the nodes that have its data. */
     nodes: z.array(text),
     /**
@@ -359,7 +361,14 @@ export const listVolumeFiles = endpoint("GET /v1/volumes/{ref}/listing", {
     "The digest of the local files that a deployment has last sent to a volume. With `node`, also the hashes of its present files",
   access: "deploy",
   query: nodeQuery,
-  answer: z.object({ sentDigest: optional(text), files: optional(z.array(z.object({ path: text, content: text }))) }),
+  answer: z.object({
+    sentDigest: optional(text),
+    /** Set if the volume's nodes are new enough for `folder.isEdit`. */
+    takesEdits: optional(z.boolean()),
+    /** With that and `node`: whether a task has written to the volume. */
+    hasWrites: optional(z.boolean()),
+    files: optional(z.array(z.object({ path: text, content: text }))),
+  }),
 });
 
 const localPathsSchema = z.object({

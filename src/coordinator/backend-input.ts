@@ -51,7 +51,7 @@ export type BackendInput = ContextSources & {
     | "importArchive"
     | "discardStaging"
   >;
-  readonly volumeStore: Pick<VolumeStoreClient, "list">;
+  readonly volumeStore: Pick<VolumeStoreClient, "list" | "checkFiles">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
   readonly stagingCleanup: Pick<StagingCleanupController, "checkAgain">;

@@ -22,6 +22,7 @@ import { replaceHost } from "./nodes/replace-host.ts";
 import { findMissingVolumes } from "./volumes/volume-store-client.ts";
 import { verifyHostKey } from "./nodes/node-access.ts";
 import { startLineMatcher } from "./logs/line-matcher.ts";
+import { knownFilesOf } from "../core/facts/sent-files.ts";
 
 /** Creates the backend of the API for the real coordinator. */
 export function createBackend(input: BackendInput): Backend {
@@ -173,6 +174,10 @@ function volumeCalls(input: BackendInput) {
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
     listFiles: (id, volume) => input.volumes.listFiles(nodeOf(input, id), volume.name),
+    hasWrites: async (id, volume) => {
+      const request = { volume: volume.name, known: knownFilesOf(input.queue.state, volume) };
+      return (await input.volumeStore.checkFiles(nodeOf(input, id), request)).content === "written";
+    },
     readVolume: (id, volume) => input.volumes.exportArchive(nodeOf(input, id), volume),
     // An upload has no record, so nothing else tells the cleanup of data that the node could not delete at once.
     receiveVolume: (id, ...upload) =>

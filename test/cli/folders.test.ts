@@ -45,7 +45,10 @@ test("a volume that has no data yet starts with the folder's latest files, and a
   expect(await deploy()).toContain("create shop_data: driver local");
   for (const files of [3, 300]) {
     fill(join(folder, "data"), files);
-    expect(await deploy(), `${files} files`).toEqual(["update shop_data: gets the edited files of './data'"]);
+    expect(await deploy(), `${files} files`).toEqual([
+      "update shop_data: gets the edited files of './data'",
+      "update shop_web: /data changed",
+    ]);
     expect(await deploy()).toEqual([]);
   }
   rmSync(join(folder, "data"), { recursive: true });

@@ -315,6 +315,7 @@ class FakeCluster {
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumeStore: {
+        checkFiles: async () => ({}),
         list: async (node) => {
           await this.beforeListing(node.name);
           const existing = [...this.model.state.volume.values()].filter(({ name }) => !this.goneVolumes.includes(name));

@@ -11,6 +11,7 @@ export function agreeableStore(swapInStagedData: VolumeStoreClient["swapInStaged
       const lineage = (assignment.role === "stale" ? undefined : assignment.lineage) ?? nextLineage("first");
       return { volume, dataId: "data", lineage, role: assignment.role };
     },
+    checkFiles: async () => ({}),
     swapInStagedData,
   };
 }

@@ -92,6 +92,7 @@ const CONTAINER: Complete<ContainerSpec> = {
       noCopy: false,
       subpath: "app",
       perReplica: true,
+      edit: "edit0",
     },
     {
       kind: "volume",
@@ -101,6 +102,7 @@ const CONTAINER: Complete<ContainerSpec> = {
       noCopy: false,
       subpath: "app",
       perReplica: true,
+      edit: "edit0",
     },
     {
       kind: "volume",
@@ -110,6 +112,7 @@ const CONTAINER: Complete<ContainerSpec> = {
       noCopy: false,
       subpath: "app",
       perReplica: true,
+      edit: "edit0",
     },
     { kind: "bind", source: "/srv/in", target: "/in", readOnly: true, createSource: true, propagation: "rslave" },
     {
@@ -277,7 +280,15 @@ const VOLUMES: readonly Complete<VolumeSpec>[] = [
     external: false,
     perReplica: true,
     copy: { everyMs: 600_000, promoteMs: 3_600_000 },
-    folder: { path: "./data", parts: ["part0"], image: "files0", digest: "digest0", isFile: false, isDevice: false },
+    folder: {
+      path: "./data",
+      parts: ["part0"],
+      image: "files0",
+      digest: "digest0",
+      isEdit: false,
+      isFile: false,
+      isDevice: false,
+    },
     backup: BACKUP,
   },
   {
@@ -289,7 +300,15 @@ const VOLUMES: readonly Complete<VolumeSpec>[] = [
     external: false,
     perReplica: true,
     copy: { everyMs: 600_000, promoteMs: 3_600_000 },
-    folder: { path: "../share", parts: ["part1"], image: "files1", digest: "digest1", isFile: false, isDevice: false },
+    folder: {
+      path: "../share",
+      parts: ["part1"],
+      image: "files1",
+      digest: "digest1",
+      isEdit: false,
+      isFile: false,
+      isDevice: false,
+    },
     backup: BACKUP,
   },
   {
@@ -301,7 +320,15 @@ const VOLUMES: readonly Complete<VolumeSpec>[] = [
     external: true,
     perReplica: true,
     copy: { everyMs: 600_000, promoteMs: 3_600_000 },
-    folder: { path: "~/other", parts: ["part2"], image: "files2", digest: "digest2", isFile: false, isDevice: false },
+    folder: {
+      path: "~/other",
+      parts: ["part2"],
+      image: "files2",
+      digest: "digest2",
+      isEdit: false,
+      isFile: false,
+      isDevice: false,
+    },
     backup: BACKUP,
   },
 ];

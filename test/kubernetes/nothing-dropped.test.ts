@@ -21,10 +21,12 @@ const REPEATED: ReadonlySet<string> = new Set([
 /** Fields that request what Kubernetes does anyway: it never moves a running pod to rebalance nodes. */
 const KUBERNETES_DEFAULTS: ReadonlySet<string> = new Set(["services.rebalance"]);
 
-/** IDs of secret values, which are meaningful only in the davit cluster that stores the values. */
-const SECRET_VALUE_IDS: ReadonlySet<string> = new Set([
+/** These refer to secret values and edits of files, and are meaningful only in the davit cluster that stores those. */
+const CLUSTER_REFERENCES: ReadonlySet<string> = new Set([
   "services.template.container.mounts.value",
   "services.template.container.secretEnv.value",
+  "services.template.container.mounts.edit",
+  "volumes.folder.isEdit",
 ]);
 
 /** Replacements for enum values, where an arbitrary string would be invalid. */
@@ -147,7 +149,7 @@ function fieldOf(path: Path): string {
 }
 
 function isExempt(field: string): boolean {
-  return REPEATED.has(field) || KUBERNETES_DEFAULTS.has(field) || SECRET_VALUE_IDS.has(field);
+  return REPEATED.has(field) || KUBERNETES_DEFAULTS.has(field) || CLUSTER_REFERENCES.has(field);
 }
 
 test("changing any field of a stack changes the exported Kubernetes manifests or their notes", () => {

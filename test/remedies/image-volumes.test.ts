@@ -5,6 +5,8 @@ import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { paste, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
+import { clusterOf } from "../../src/core/facts/nodes.ts";
+import { imageVolumePinsOf } from "../../src/core/facts/image-volumes.ts";
 
 const N1 = asId<"node">("n1");
 
@@ -75,4 +77,35 @@ test("status names the data of a service from an earlier release, and the restar
   expect(JSON.stringify(await problemsOf(serving))).not.toContain(command);
   model.lose(N1);
   expect(replicas()).toEqual([]);
+});
+
+test("a replica whose host has given its name to another one starts there after the command that status names", async () => {
+  const { serving, model, replicas } = await start();
+  await paste(serving, "davit stop -p shop --detach");
+  replicas();
+  // davit 0.4.0 has left such a pin when it replaced a host.
+  const cluster = clusterOf(model.state);
+  const imageVolumePins = imageVolumePinsOf(model.state).map((pin) => ({
+    ...pin,
+    nodeId: asId<"node">("gone"),
+    hostKey: "old",
+  }));
+  model.state.cluster.set(cluster.id, { ...cluster, imageVolumePins });
+  await paste(serving, "davit start -p shop --detach");
+  expect(replicas()).toEqual([]);
+  expect(JSON.stringify(await problemsOf(serving))).toContain(
+    "without that data: to start there, run davit node activate n1",
+  );
+  await paste(serving, "davit node activate n1");
+  expect(replicas()).toEqual([expect.stringMatching(/^n1/)]);
+});
+
+test("a drain says how an image's volume gets a name, and the named volume has that data", async () => {
+  const { serving, replicas, first } = await start();
+  const [, name = ""] = /name: (\S+) \}/.exec(await paste(serving, "davit node drain n1 --yes --detach")) ?? [];
+  expect(first).toEqual([`n1 ${name}`]);
+  const file = { services: { db: { image: "stateful:v1", volumes: ["data:/data"] } }, volumes: { data: { name } } };
+  await paste(serving, `davit deploy -f ${folderWith({ "a.yaml": JSON.stringify(file) })}/a.yaml -p shop --detach`);
+  expect(replicas()).toEqual([]);
+  expect(await serving.client("GET /v1/volumes/{ref}", { ref: name })).toMatchObject({ nodes: ["n1"] });
 });

@@ -20,7 +20,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { NetworkController } from "../../src/ports/node-network.ts";
 import packageJson from "../../package.json" with { type: "json" };
 import { AgentCore } from "./agent-core.ts";
-import type { ConcurrencyLimits } from "./agent-ports.ts";
+import type { ConcurrencyLimits, AgentPorts } from "./agent-ports.ts";
 import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./config.ts";
 import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
@@ -89,6 +89,7 @@ import { serveLocalCommands } from "./http/status-socket.ts";
 import { storeJoinedMesh } from "./network/mesh/join-mesh.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { StagedImages } from "./images/staged-images.ts";
+import { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -173,9 +174,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   createDirectories(paths);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket);
-  const volumeStore = createVolumeStore(volumes, config);
+  const stores = createVolumeStores(volumes, config);
   const logArchive = createLogArchive(paths);
-  const components = await createComponents(paths, config, volumeStore, logArchive);
+  const components = await createComponents(paths, config, stores, logArchive);
   const { core, facts, reporter, imagePruner, engine, ingress, images, folders } = components;
   const groupId = groupIdOf("davit");
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
@@ -189,7 +190,7 @@ async function serve(paths: AgentPaths): Promise<number> {
     clusterId: config.clusterId,
   };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
-  const httpContext = { core, engine, ingress, images, folders, volumes, volumeStore, volumeOperationDeps, logArchive };
+  const httpContext = { core, engine, ingress, images, folders, volumes, ...stores, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
     ...httpContext,
     engineSocket: paths.engineSocket,
@@ -239,10 +240,28 @@ type AgentComponents = {
   readonly folders: NodeFolders;
 };
 
-function createVolumeStore(volumes: DockerVolumes, { clusterId }: NodeConfig): VolumeStore {
+type VolumeStores = { readonly volumeStore: VolumeStore; readonly sentFiles: SentFilesStore };
+
+function createVolumeStores(volumes: DockerVolumes, { clusterId }: NodeConfig): VolumeStores {
+  const clock = createSystemClock();
   const random = createSystemRandom();
   const newId = (): string => idFromBytes(random.bytes(ID_BYTES));
-  return new VolumeStore({ volumes, disk: createVolumeDisk(), clock: createSystemClock(), clusterId, newId });
+  return {
+    volumeStore: new VolumeStore({ volumes, disk: createVolumeDisk(), clock, clusterId, newId }),
+    sentFiles: new SentFilesStore(volumes, clock),
+  };
+}
+
+function volumePortsOf({
+  volumeStore,
+  sentFiles,
+}: VolumeStores): Pick<AgentPorts, "checkAndRecordVolumeUse" | "readHistory" | "releaseTask" | "sentFiles"> {
+  return {
+    checkAndRecordVolumeUse: (volumes, owner) => volumeStore.admitTask(volumes, owner),
+    readHistory: (volume) => volumeStore.readHistory(volume),
+    releaseTask: (volumes) => volumeStore.releaseTask(volumes),
+    sentFiles,
+  };
 }
 
 function createLogArchive({ stateDir, engineSocket }: AgentPaths): LogArchive {
@@ -260,7 +279,7 @@ function createLogArchive({ stateDir, engineSocket }: AgentPaths): LogArchive {
 async function createComponents(
   paths: AgentPaths,
   config: NodeConfig,
-  volumeStore: VolumeStore,
+  stores: VolumeStores,
   logStore: LogArchive,
 ): Promise<AgentComponents> {
   const clock = createSystemClock();
@@ -290,9 +309,7 @@ async function createComponents(
       fetchImage: (reference, onProgress) => images.fetch(reference, onProgress),
       folders,
       listStoredImages: () => images.list(),
-      checkAndRecordVolumeUse: (volumes, owner) => volumeStore.admitTask(volumes, owner),
-      readHistory: (volume) => volumeStore.readHistory(volume),
-      releaseTask: (volumes) => volumeStore.releaseTask(volumes),
+      ...volumePortsOf(stores),
       logStore,
       issuerKeys,
       probes: createProbeRunner(engine, clock),

@@ -6,6 +6,7 @@ import type { Lineage } from "../../src/core/model/data-history.ts";
 import type { NodeId } from "../../src/core/model/ids.ts";
 import { withSetFields } from "../../src/core/model/set-fields.ts";
 import type { CurrentCopy, InactiveCopy, VolumePin } from "../../src/core/model/volume-pin.ts";
+import type { CopyContent } from "../../src/core/model/sent-files.ts";
 
 type NodeIds = readonly NodeId[];
 
@@ -22,6 +23,7 @@ export type StoredPin = Omit<VolumePin, "copies" | "isShared" | "hasReplacedData
   readonly old?: NodeIds;
   readonly movedFrom?: { readonly generation: string; readonly nodeIds: NodeIds };
   readonly givenUpOn?: readonly { readonly nodeId: NodeId; readonly sinceMs?: number }[];
+  readonly contentByNodeId?: Readonly<Record<string, CopyContent>>;
   readonly emptyNodeIds?: NodeIds;
   readonly staleUsedAtMs?: Readonly<Record<string, number>>;
   readonly otherDataNodeIds?: NodeIds;
@@ -53,6 +55,7 @@ export function parsePin(stored: StoredPin): VolumePin {
     wasBroughtBack,
     outsidePaths,
     noReplicaReason,
+    lastMoveAttemptAtMs: stored.lastMoveAttemptAtMs,
   });
 }
 
@@ -69,6 +72,7 @@ function parseCurrent(stored: StoredPin, nodeId: NodeId): CurrentCopy {
       stored.tiedNodeIds !== undefined &&
       (stored.tiedNodeIds.includes(nodeId) || (isMissing && !missingOnNodeIds && stored.nodeIds.length === 1)),
     hasHistory: isCreated && historyNodeIds.includes(nodeId),
+    content: stored.contentByNodeId?.[nodeId],
     dataId: isReported && reportedData.dataId,
     usedAtMs: stored.staleUsedAtMs?.[nodeId],
   });
@@ -85,6 +89,7 @@ function parseInactive(stored: StoredPin, nodeId: NodeId): InactiveCopy {
     nodeId,
     cause: givenUp === undefined ? movedNodesOf(stored).includes(nodeId) && "moved" : "given_up",
     sinceMs: givenUp?.sinceMs,
+    content: stored.contentByNodeId?.[nodeId] === "sent" && !stored.nodeIds.includes(nodeId) && "sent",
     isEmpty: stored.emptyNodeIds?.includes(nodeId),
     usedAtMs: stored.staleUsedAtMs?.[nodeId],
   });
@@ -102,6 +107,9 @@ export function serializePin(pin: VolumePin): StoredPin {
   const times = [...inactive, ...current].flatMap(({ nodeId, usedAtMs }) =>
     usedAtMs === undefined ? [] : [[nodeId, usedAtMs] as const],
   );
+  const contents = [...inactive, ...current].flatMap(({ nodeId, content }) =>
+    content === undefined ? [] : [[nodeId, content] as const],
+  );
   return withSetFields<StoredPin>({
     ...sameFields,
     nodeIds: nodesWith(pin, "current"),
@@ -117,6 +125,7 @@ export function serializePin(pin: VolumePin): StoredPin {
     old: nodesOf(inactive),
     movedFrom: moved && { generation, nodeIds: moved },
     givenUpOn: listed(givenUp.map(({ nodeId, sinceMs }) => ({ nodeId, ...(sinceMs !== undefined && { sinceMs }) }))),
+    contentByNodeId: contents.length > 0 && Object.fromEntries(contents),
     emptyNodeIds: nodesOf(inactive.filter(({ isEmpty }) => isEmpty)),
     staleUsedAtMs: times.length > 0 && Object.fromEntries(times),
     otherDataNodeIds: listed(nodesWith(pin, "foreign")),

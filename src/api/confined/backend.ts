@@ -149,6 +149,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     openExec: (id, options) => session(id, () => backend.openExec(id, options)),
     openTaskStream: (id, request) => session(id, () => backend.openTaskStream(id, request)),
     listFiles: async (id, record) => await backend.listFiles(id, volume(record)),
+    hasWrites: async (id, record) => await backend.hasWrites(id, volume(record)),
     readVolume: (id, record) => backend.readVolume(id, volume(record)),
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
     volumeSnapshots: async (record, ...rest) =>

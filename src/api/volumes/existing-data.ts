@@ -15,6 +15,7 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { observe } from "../../core/volumes/observe.ts";
 import { pinOf } from "../../core/facts/copies.ts";
 import { putPin } from "../../core/volumes/copy-list.ts";
+import { stateAfter } from "../../core/model/draft-state.ts";
 
 /** For a node without whose answer the deployment goes on. */
 const ANSWER_TIMEOUT_MS = 3_000;
@@ -121,7 +122,9 @@ export function withExistingData<Result>(existing: readonly ExistingData[], comm
       if (change.op !== "put" || change.kind !== "volume" || state.volume.has(change.record.id)) return [];
       const { id, name } = change.record;
       const nodeIds = existing.find(({ dockerVolume }) => dockerVolume === name)?.nodes.map((node) => node.id);
-      return nodeIds === undefined ? [] : putPin(observe(pinOf(state, id), { kind: "foreign", nodeIds }));
+      return nodeIds === undefined
+        ? []
+        : putPin(observe(pinOf(stateAfter(state, outcome.changes), id), { kind: "foreign", nodeIds }));
     });
     return { ...outcome, changes: [...outcome.changes, ...pins] };
   };

@@ -7,17 +7,18 @@ import { resolveDataSource } from "../../core/commands/volumes/volume-transfers.
 import { confinedPatternsOf } from "../../core/facts/confined-stacks.ts";
 import { specOf } from "../../core/facts/current-version.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import { decodeFolder } from "../../core/model/folder-contents.ts";
+import { supports, nodeSupports } from "../../core/model/features.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
 import { isStackName } from "../../core/model/stack-name.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import { digestOfFiles, listEntries } from "../../core/volumes/folder-changes.ts";
 import { type Handlers, requireStackAccess } from "../bind.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import { confinementOfScopes } from "../../auth/roles.ts";
+import { nodesWith, pinOf } from "../../core/facts/copies.ts";
+import { currentEditOf } from "../../core/facts/sent-files.ts";
+import { withFirstDigest } from "../../core/volumes/first-digest.ts";
 
 const FIRST_DOCKER_WITH_SUBPATHS = 26;
 
@@ -51,18 +52,24 @@ export function localPathHandlers(
       const world = backend.world();
       const volume = findByNameOrId("volume", world.state.volume.values(), ref);
       requireStackAccess(deps, actor, "volume.export", volume.stack);
-      const digest = backend.dryRun((state, { hashBytes }) => unchanged(sentDigestOf(state, volume, hashBytes)));
-      const sent = optionalField("sentDigest", digest);
+      const withDigest = backend.dryRun((state, { hashBytes }) => unchanged(withFirstDigest(state, volume, hashBytes)));
+      const takesEdits = canTakeEdits(world.state, volume);
+      const sent = {
+        ...optionalField("sentDigest", (currentEditOf(world.state, volume) ?? withDigest.folder)?.digest),
+        takesEdits,
+      };
       if (query.node === undefined) return sent;
       const { node } = resolveDataSource(world.state, { ref, node: query.node, worldOf: () => world });
-      return { ...sent, files: await nodeStreamLimits.during(actor, node, () => backend.listFiles(node.id, volume)) };
+      return await nodeStreamLimits.during(actor, node, async () => ({
+        ...sent,
+        files: await backend.listFiles(node.id, volume),
+        ...(takesEdits && { hasWrites: await backend.hasWrites(node.id, withDigest) }),
+      }));
     },
   };
 }
 
-/** Earlier releases recorded no digest, but the files themselves. */
-function sentDigestOf(state: State, { folder }: Volume, hash: (bytes: Uint8Array) => string): string | undefined {
-  if (folder === undefined || folder.digest !== undefined || folder.image !== undefined) return folder?.digest;
-  const parts = (folder.parts ?? []).map((id) => Buffer.from(state.configFile.get(id)?.data ?? "", "base64"));
-  return digestOfFiles(listEntries(parts.length === 0 ? [] : decodeFolder(Buffer.concat(parts)), hash), hash);
+function canTakeEdits(state: State, { id, folder }: Volume): boolean {
+  const nodeIds = nodesWith(pinOf(state, id), "current").filter((nodeId) => state.node.has(nodeId));
+  return folder !== undefined && nodeIds.every((nodeId) => nodeSupports(state, nodeId, "sentFiles"));
 }

@@ -45,6 +45,7 @@ import { volumeBackupView } from "./volume-backups.ts";
 import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
 import { withSetFields } from "../../core/model/set-fields.ts";
 import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/delayed-deletions.ts";
+import { configurationGroupOf } from "../../core/volumes/configuration-groups.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 
@@ -109,6 +110,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...(replicas.length === 0 ? {} : { replicas }),
     ...optionalField("replica", replica?.slot),
     ...optionalField("folder", volume.folder?.path),
+    ...(configurationGroupOf(state, volume) && { isConfiguration: true as const }),
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
     ...(ids.length > 1 && tied.length > 0 && { tiedTo: tied.map((nodeId) => nodeName(state, nodeId)) }),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),

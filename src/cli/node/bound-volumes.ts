@@ -1,7 +1,7 @@
 // Finds bound volumes, which are volumes whose data is on only one node. The services that use them stop when that node
 // is drained or removed.
 
-import { leavingAdvice } from "../../core/facts/host-folders.ts";
+import { leavingAdvice, placeOf } from "../../core/facts/task-data.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
@@ -39,6 +39,7 @@ export async function findBoundVolumes(
   const servicesWithoutTasks = new Set([...idle, ...scheduled].map((service) => service.name));
   return (await client("GET /v1/volumes")).flatMap((volume) => {
     const { nodes, tiedTo } = volume;
+    if (volume.isConfiguration === true) return [];
     const services = runningTasks
       .filter((task) => task.volumes.includes(volume.name))
       .map(({ service }) => service)
@@ -93,18 +94,41 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
       `${name} has the only data of ${namesOf(withoutCopy)}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
     );
   const services = await findMovingServices(context, node);
-  if (node.presence === "ready") await warnOfUnmountedVolumes(context, services);
+  const bound = (await findBoundVolumes(context, node)).flatMap((volume) => volume.services);
+  if (node.presence === "ready")
+    await warnOfUnmountedVolumes(
+      context,
+      services.filter((service) => !bound.includes(service.name)),
+    );
   await warnOfHostFolders(
     context,
     services.map(({ id }) => id),
     name,
   );
-  const tied = await findServicesWithFolders(context, node);
-  if (tied.length > 0)
-    printInfo(
-      context,
-      `these services wait for ${name}, because their data is in its folders, which davit never moves or deletes: ${tied.join(", ")}\n  to run one elsewhere, ${leavingAdvice(name)}`,
-    );
+  await printTiedServices(context, node);
+}
+
+async function printTiedServices(context: CliContext, { name: node }: NodeView): Promise<void> {
+  const client = await context.client();
+  const tied = (await client("GET /v1/services")).filter(({ folderNodes }) => folderNodes?.includes(node));
+  if (tied.length === 0) return;
+  const advice = tied.flatMap(({ name, hostData = [] }) =>
+    hostData
+      .filter((data) => data.node === node)
+      .map((data) => `\n  to run ${name} elsewhere with ${placeOf(data)}, ${leavingAdvice(data)}`),
+  );
+  printInfo(
+    context,
+    `these services wait for ${node}, because their data is in its folders, which davit never moves or deletes: ${tied.map(({ name }) => name).join(", ")}${[...new Set(advice)].join("")}\n  to start one without the data, deploy it with the constraint node.hostname != ${node}`,
+  );
+}
+
+/** Whether configuration is still following its services away from the node. */
+export async function isConfigurationLeaving(context: CliContext, { name }: NodeView): Promise<boolean> {
+  const client = await context.client();
+  return (await client("GET /v1/volumes")).some(
+    ({ isConfiguration, transfer }) => isConfiguration === true && transfer?.from === name,
+  );
 }
 
 /** Returns the names of the services that folders of the node's host tie to it. */
@@ -153,7 +177,8 @@ export function namesOf(volumes: readonly VolumeView[]): string {
 export async function findVolumesOnlyOnNode(context: CliContext, { name }: NodeView): Promise<readonly VolumeView[]> {
   const client = await context.client();
   return (await client("GET /v1/volumes")).filter(
-    ({ nodes, tiedTo = nodes, services = [] }) => services.length > 0 && tiedTo.join() === name,
+    ({ nodes, tiedTo = nodes, services = [], isConfiguration }) =>
+      services.length > 0 && isConfiguration !== true && tiedTo.join() === name,
   );
 }
 

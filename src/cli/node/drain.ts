@@ -21,6 +21,7 @@ import {
   formatBoundVolumes,
   namesOf,
   printAffectedData,
+  isConfigurationLeaving,
 } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
@@ -146,11 +147,17 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
       if (remaining.length > 0) await requireDraining(context, node);
       return {
         remaining,
-        isDrained: remaining.length === 0 || (await isBlockedByEngine(context, node, remaining)),
+        isDrained:
+          remaining.length === 0
+            ? !(await isConfigurationLeaving(context, node))
+            : await isBlockedByEngine(context, node, remaining),
       };
     },
     isDone: ({ isDrained }) => isDrained,
-    describe: ({ remaining }) => renderRemainingTasks(node.name, remaining),
+    describe: ({ remaining }) =>
+      remaining.length === 0
+        ? `${node.name}: the files of its services move to other nodes`
+        : renderRemainingTasks(node.name, remaining),
     timeoutMs,
     operation: "the drain",
     progressCommand: `davit ps --node ${node.name}`,

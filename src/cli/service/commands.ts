@@ -157,9 +157,13 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
       const service = await client("POST /v1/services/{ref}/scale", { ref, body: { replicas } });
       printResult(this, `${service.name} is scaled to ${replicas}`);
       const { spec } = await client("GET /v1/services/{ref}", { ref: service.id });
-      const warning = sharedVolumeWarning(spec);
+      const volumes = await client("GET /v1/volumes");
+      const warning = sharedVolumeWarning(
+        spec,
+        volumes.flatMap(({ name, isConfiguration }) => (isConfiguration ? name : [])),
+      );
       for (const text of [warning ?? [], service.warnings ?? []].flat()) printInfo(this, `warning: ${text}`);
-      const keptDataMessage = retainedDataNote(spec, await client("GET /v1/volumes"));
+      const keptDataMessage = retainedDataNote(spec, volumes);
       if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
       services.push(withAcceptedVersion(service));
     }

@@ -146,8 +146,11 @@ export async function deployStack(
   printTargetCluster(context);
   const warnAboutVolumes = await createVolumeWarner(context, stack);
   const query = { name: stack.name, partial: isPartial, ...(flags.pull === true ? { pull: true } : {}), ...lifetime };
-  const { plan, editedNames } = await sendStack(context, { ...loaded, stack: body }, flags.dryRun, (request) =>
-    client("PUT /v1/stacks/{name}", { ...query, ...request }),
+  const { plan, editedNames, checkEdits } = await sendStack(
+    context,
+    { ...loaded, stack: body },
+    flags.dryRun,
+    (request) => client("PUT /v1/stacks/{name}", { ...query, ...request }),
   ).catch((error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)));
   if (flags.json) printJson(context, plan);
   else printResult(context, renderPlan(plan));
@@ -177,23 +180,30 @@ export async function deployStack(
   const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
   await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
   if (flags.detach || isDetached(context)) return;
+  await checkEdits();
   await warnAboutVolumes(plan, true);
   await printPorts(context, servicesAfter, plan);
 }
 
-/** Sends the folders first, so that new tasks and migrations see the edited files. Names the services that mount them. */
+/** Sends the folders first, so that new tasks and migrations see the edited files. Names the services that got an import. */
 async function sendStack(
   context: CliContext,
   { stack, folders, writableFolders = [] }: LoadedStack,
   dryRun: boolean,
   put: (request: { readonly body: StackSpec; readonly dryRun: boolean }) => Promise<DeployView>,
-): Promise<{ readonly plan: DeployView; readonly editedNames: readonly string[] }> {
-  const { importFolder, planFolderImports } = await import("./edited-folders.ts");
-  const { stack: body, imports } = await planFolderImports(context, stack, writableFolders);
+): Promise<{
+  readonly plan: DeployView;
+  readonly editedNames: readonly string[];
+  readonly checkEdits: () => Promise<void>;
+}> {
+  const { planFolderEdits, warnOfRefusedEdits } = await import("./edited-folders.ts");
+  const folderPlan = await planFolderEdits(context, stack, writableFolders);
+  const { stack: body, imports } = folderPlan;
   await uploadFolders(context, body, folders, dryRun);
   if (!dryRun && imports.length > 0) {
     // A stack that is refused must change no files.
     await put({ body, dryRun: true });
+    const { importFolder } = await import("./import-folder.ts");
     for (const folderImport of imports) await importFolder(context, folderImport);
   }
   const edited = stack.volumes.filter((volume) => imports.some(({ folder }) => folder.path === volume.folder?.path));
@@ -204,7 +214,7 @@ async function sendStack(
       ),
     )
     .map(({ name }) => name);
-  return { plan: await put({ body, dryRun }), editedNames };
+  return { plan: await put({ body, dryRun }), editedNames, checkEdits: () => warnOfRefusedEdits(context, folderPlan) };
 }
 
 /**

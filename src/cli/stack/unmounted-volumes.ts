@@ -8,6 +8,7 @@ import type { DeployView } from "../../contract/stacks.ts";
 import { passesOnImageVolumes, tyingImagePaths } from "../../core/facts/image-volumes.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
+import { isImageVolumeName } from "../../core/model/mounts.ts";
 
 /** Call it before the deployment. Call the result with the plan, and again when the new tasks run. */
 export async function createVolumeWarner(
@@ -43,7 +44,9 @@ async function listVolumes(context: CliContext, name: string): Promise<readonly 
 
 function describeVolume(spec: ServiceSpec, { path, tiesService }: UnmountedVolumeView): string | undefined {
   const { name, template, unpinned = [], mode } = spec;
-  if (template.container.mounts.some(({ target }) => target === path))
+  const mount = template.container.mounts.find(({ target }) => target === path);
+  if (mount?.kind === "volume" && isImageVolumeName(mount.volume)) return undefined;
+  if (mount !== undefined)
     return `${name}: the data that its running tasks have in ${path} is not copied to the new mount; it stays in a Docker volume on their nodes`;
   if (unpinned.includes(path)) return undefined;
   const ifUnimportant = `If the data does not matter, as in a cache, set x-davit.unpinned: [${path}]`;

@@ -52,14 +52,20 @@ export async function uploadFolders(
   }
 }
 
-/** A volume that exists takes files only together with their digest. */
+/** A volume that exists takes files only together with their digest, or if a restore of the coordinator has lost them. */
 async function foldersForVolumes(context: CliContext, { name, volumes }: StackSpec): Promise<readonly string[]> {
   const large = volumes.flatMap(({ folder }) =>
     folder?.image === undefined ? [] : { ...folder, image: folder.image },
   );
-  const deployed = large.length === 0 ? [] : await (await context.client())("GET /v1/volumes");
+  if (large.length === 0) return [];
+  const client = await context.client();
+  const [deployed, images] = await Promise.all([client("GET /v1/volumes"), client("GET /v1/images")]);
+  const isLost = (image: string): boolean =>
+    images.some(({ reference, isComplete }) => reference === image && !isComplete);
   const exists = (path: string): boolean => deployed.some(({ stack, folder }) => stack === name && folder === path);
-  return large.filter(({ path, digest }) => digest !== undefined || !exists(path)).map(({ image }) => image);
+  return large
+    .filter(({ path, digest, image }) => digest !== undefined || !exists(path) || isLost(image))
+    .map(({ image }) => image);
 }
 
 async function* readInChunks(folder: PackedFolder, blob: ImageBlob, offset: number): AsyncGenerator<Uint8Array> {

@@ -25,7 +25,7 @@ import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
 import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
-import { warnIfLeavingHostFolders, warnOfUnmetConstraints } from "./node-change-warnings.ts";
+import { warnIfLeavingHostData, warnOfUnmetConstraints } from "./node-change-warnings.ts";
 
 /** The maximum width of a failure message in a table. */
 const MAX_MESSAGE_COLUMNS = 60;
@@ -295,7 +295,7 @@ async function warnOfTarget(context: CliContext, ref: string, node: string): Pro
   await warnOfUnmetConstraints(context, volume, node);
   for (const warning of restoreDataWarnings(volume, await client("GET /v1/volumes"), nodeName))
     printInfo(context, `warning: ${warning}`);
-  await warnIfLeavingHostFolders(context, volume, nodeName);
+  await warnIfLeavingHostData(context, volume, nodeName);
 }
 
 /** davit volume snapshots [VOLUME] */

@@ -24,7 +24,7 @@ import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
 import { volumeUse } from "./use.ts";
 import { WAIT_FLAGS } from "../wait.ts";
-import { warnIfLeavingHostFolders, warnOfUnmetConstraints } from "./node-change-warnings.ts";
+import { warnIfLeavingHostData, warnOfUnmetConstraints } from "./node-change-warnings.ts";
 import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
 import { renderDeletions, waitForDeletions } from "./pending-deletions.ts";
 import { volumePrune } from "./prune.ts";
@@ -296,7 +296,7 @@ async function abandonData(this: CliContext, { node }: { readonly node?: string 
   printResult(
     this,
     node === undefined
-      ? `the services of ${name} start with an empty volume, once a node can run them; the old data stays on its node`
+      ? `the services of ${name} start with ${volume.folder === undefined ? "an empty volume" : `only what was deployed of '${volume.folder}'`}, once a node can run them; the old data stays on its node`
       : `${name} is used on ${node} from now on`,
   );
 }
@@ -345,7 +345,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
-      await warnIfLeavingHostFolders(this, before, replica.node);
+      await warnIfLeavingHostData(this, before, replica.node);
       const warnings = promotionWarnings(before, {
         volumes: await client("GET /v1/volumes"),
         nodes: await client("GET /v1/nodes"),

@@ -6,6 +6,7 @@ import { writableHostFolders } from "../../core/facts/host-folders.ts";
 import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
+import { placeOf } from "../../core/facts/task-data.ts";
 
 /** Leaves out the services that stay on their nodes, and those that are gone. */
 export async function warnOfHostFolders(context: CliContext, refs: readonly string[], node: string): Promise<void> {
@@ -33,6 +34,17 @@ function skipIfNotFound(error: unknown): never[] {
 export async function warnIfLeavingHostFolders(context: CliContext, volume: VolumeView, target: string): Promise<void> {
   const { nodes, tiedTo = nodes, services = [] } = volume;
   if (tiedTo.length > 0 && !tiedTo.includes(target)) await warnOfHostFolders(context, services, tiedTo.join(", "));
+}
+
+/** For commands that cannot refuse to leave data behind, as a move does, because its node may be lost. */
+export async function warnIfLeavingHostData(context: CliContext, volume: VolumeView, target: string): Promise<void> {
+  await warnIfLeavingHostFolders(context, volume, target);
+  const client = await context.client();
+  const leftNodes = [...volume.nodes, ...(volume.removedNodes ?? [])].filter((node) => node !== target);
+  for (const { name, hostData = [] } of await client("GET /v1/services"))
+    for (const data of hostData)
+      if (data.kind === "imageVolume" && volume.services?.includes(name) === true && leftNodes.includes(data.node))
+        printInfo(context, `warning: ${name} starts on ${target} without what ${placeOf(data)} has on ${data.node}`);
 }
 
 export async function warnOfUnmetConstraints(

@@ -21,7 +21,7 @@ import { VOLUME_REF } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { renderLastUse, withNotes } from "./copy-labels.ts";
 import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
-import { warnIfLeavingHostFolders } from "./node-change-warnings.ts";
+import { warnIfLeavingHostData } from "./node-change-warnings.ts";
 import { hasDataGuards } from "./read-risks.ts";
 
 type UseFlags = TransferWaitFlags & { readonly node?: string; readonly yes: boolean };
@@ -57,7 +57,7 @@ export const volumeUse = buildCommand<UseFlags, [string], CliContext>({
     if (volume === undefined) return;
     const before = volumesBefore.find(({ id }) => id === volume.id);
     const [target] = volume.transfer === undefined ? (volume.tiedTo ?? volume.nodes) : [volume.transfer.to];
-    if (before !== undefined && target !== undefined) await warnIfLeavingHostFolders(this, before, target);
+    if (before !== undefined && target !== undefined) await warnIfLeavingHostData(this, before, target);
     if (node === undefined || volume.transfer !== undefined) {
       await waitForTransfer(this, volume, waitFlags);
       return;

@@ -13,6 +13,8 @@ import { routedVersionOf } from "../../core/assignments/readiness-ports.ts";
 import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
 import { nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
 import type { Hasher } from "../../ports/hasher.ts";
+import { sentPartsOf } from "../../core/model/sent-files.ts";
+import { sentFileFields } from "../../core/assignments/sent-files.ts";
 
 type Section = Assignments["sections"][string];
 /** The sections of one node by key. An object with so many different keys would be much slower to build. */
@@ -105,17 +107,17 @@ function volumeFactsOf(state: State, task: Task, volumeName: string): readonly u
       return [
         state.volumePin.get(volume.id),
         isOnHoldFor(state, volume, task),
-        JSON.stringify(otherCopiesOf(state, volume, task)),
+        JSON.stringify([otherCopiesOf(state, volume, task), sentFileFields(state, volume, task)]),
       ];
   return [undefined, false, undefined];
 }
 
 /**
  * Returns a config's content as Base64. Returns undefined unless one of these tasks mounts the config, either directly
- * or as the initial content of a volume (`folder.parts`).
+ * or as files that were sent for a volume.
  */
 export function configContentForTasks(state: State, taskIds: Iterable<string>, configId: string): string | undefined {
-  const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(configId) === true);
+  const volumes = [...state.volume.values()].filter((volume) => sentPartsOf(volume).includes(configId));
   const names = new Set(volumes.map(({ name }) => name));
   for (const taskId of taskIds) {
     const task = state.task.get(taskId);

@@ -8,7 +8,7 @@ import { reasonOf } from "../../core/model/errors.ts";
 import { nodeSupports } from "../../core/model/features.ts";
 import { digestHex, type ImageBlob } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
-import { initialFoldersOf, storedFoldersOf } from "../../core/model/stored-folder.ts";
+import { storedFoldersOf } from "../../core/model/stored-folder.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
@@ -19,7 +19,7 @@ import type { Retry } from "../controllers/work-queue.ts";
 import { blobsAtOnce, sendBlob } from "./send-blob.ts";
 import { leaseMsOf } from "../../core/facts/sites.ts";
 import { scaledTimeoutMs } from "../../core/model/lease.ts";
-import { createdNodesOf, pinOf } from "../../core/facts/copies.ts";
+import { volumesOf } from "../../core/assignments/assignments.ts";
 
 const IDLE_INTERVAL_MS = 60_000;
 /**
@@ -119,15 +119,14 @@ export function isSentAsBlob(state: State, nodeId: string, configId: string): bo
 
 function findRequirements(state: State): readonly BlobRequirement[] {
   const requirements: BlobRequirement[] = [];
-  for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
+  for (const task of state.task.values()) {
+    const { id, nodeId, serviceId, specVersion } = task;
     if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
     const node = state.node.get(nodeId);
     const template = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template;
     if (node === undefined || template === undefined || !nodeSupports(state, nodeId, "blobs")) continue;
-    const newVolumes = state.volume
-      .values()
-      .filter((volume) => !createdNodesOf(pinOf(state, volume.id)).includes(nodeId));
-    for (const folder of [...storedFoldersOf(template.container), ...initialFoldersOf(newVolumes, template.container)])
+    const volumeFolders = volumesOf(state, task, nodeId, template).flatMap(({ image }) => image ?? []);
+    for (const folder of [...storedFoldersOf(template.container), ...volumeFolders])
       requirements.push({ node, folder, configIds: [] });
     const configIds = [...usedConfigIds([template])].filter(
       (config) => (state.configFile.get(config)?.data.length ?? 0) > SMALL_CONFIG_CHARS,

@@ -16,6 +16,7 @@ import { recordUsedCopies } from "../../core/volumes/used-copies.ts";
 import type { Random } from "../../ports/random.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { UpToDateServices } from "./up-to-date-services.ts";
+import { relocateConfiguration } from "../../core/commands/volumes/relocate-configuration.ts";
 
 /**
  * Maximum number of planner passes per commit. Each pass sees the result of the previous pass. Exceeding the limit
@@ -151,16 +152,19 @@ export class SchedulerController extends Controller {
         this.#logMissedChanges(recheckedIds, result, plannedState);
       return result;
     };
-    const volumeChanges = recordUsedCopies(state);
-    const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
     const draft = new DraftState(state);
-    draft.apply(volumeChanges);
+    const usedCopies = recordUsedCopies(state);
+    draft.apply(usedCopies);
+    const relocation = relocateConfiguration(worldOf(draft.state), nowMs, newId);
+    draft.apply(relocation.changes);
+    const volumeChanges = [...usedCopies, ...relocation.changes];
+    const output: PlanOutput = { changes: [...volumeChanges], events: [...relocation.events], steps: [], passes: 0 };
     this.#upToDateServices.trackChanges(volumeChanges);
     const nextPlan = this.#planUntilEmpty(draft, planOf, output);
     const isTruncated = output.steps.length >= MAX_STEPS;
     const { changes, events, steps } = output;
     const durationMs = clock.bootMs() - startedMs;
-    const wakeAtMs = earlier(nextPlan.wakeAtMs, this.#upToDateServices.nextWakeAtMs);
+    const wakeAtMs = earlier(earlier(nextPlan.wakeAtMs, relocation.wakeAtMs), this.#upToDateServices.nextWakeAtMs);
     return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs, errors } };
   }
 

@@ -14,6 +14,7 @@ import { VolumeInventoryController } from "./volume-inventory-controller.ts";
 import { VolumeReplicaController } from "./volume-replica-controller.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 import { VolumeTransferController, type VolumeTransferControllerInput } from "./volume-transfer-controller.ts";
+import { SentFilesController } from "./sent-files-controller.ts";
 
 export type VolumeClients = Omit<VolumeDeletionControllerInput, "slots"> & {
   readonly volumes: VolumeTransferControllerInput["client"] & StagingCleanupControllerInput["client"];
@@ -57,6 +58,7 @@ export function createVolumeControllers(
     backups,
     new VolumeReplicaController(context, { client: replicas, store }),
     new VolumeInventoryController(context, { store, createIdGenerator: () => backupInput.commandContext().newId }),
+    new SentFilesController(context, { store, commandContext: backupInput.commandContext }),
     stagingCleanup,
   ];
   return { transfers, backups, stagingCleanup, all };

@@ -6,7 +6,13 @@ import { DavitError } from "../../core/model/errors.ts";
 import { nodeSupports } from "../../core/model/features.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import type { ActivateRequest, ActivateResponse, AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
+import type {
+  ActivateRequest,
+  ActivateResponse,
+  AssignRoleRequest,
+  CheckFilesRequest,
+  CheckFilesResponse,
+} from "../../core/protocol/volume-store-calls.ts";
 import type { Inventory } from "../../core/volumes/inventory.ts";
 import { listVolumes } from "../../ssh/volumes/host-volumes.ts";
 import { createAgentShell } from "../agent-client/agent-shell.ts";
@@ -26,6 +32,7 @@ export type VolumeStoreClient = {
    * the volume is gone, or if its data is not allowed to become the primary copy.
    */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
+  readonly checkFiles: (node: Node, request: CheckFilesRequest) => Promise<CheckFilesResponse>;
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
   readonly swapInStagedData: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
 };
@@ -57,6 +64,7 @@ export function createVolumeStoreClient(agents: AgentClient, getState: () => Sta
       return new Map([...clusterIdByVolume].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
     },
     assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
+    checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
     swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),
   };
 }

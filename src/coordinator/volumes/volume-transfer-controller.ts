@@ -30,6 +30,8 @@ import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./a
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
 import type { VolumeClient } from "./volume-client.ts";
 import { holdersOf, isDataMissing, pinOf } from "../../core/facts/copies.ts";
+import { findMissingVolumes, type VolumeStoreClient } from "./volume-store-client.ts";
+import { dataLeftBy, leftDataError } from "../../core/volumes/left-data.ts";
 
 /**
  * Maximum number of copy passes while the services run. Each pass copies the changes made during the previous pass.
@@ -41,7 +43,7 @@ const SHORT_PASS_MS = 5_000;
 export type VolumeTransferControllerInput = {
   readonly slots: NodeSlots;
   readonly client: Pick<VolumeClient, "checkMove" | "copy" | "recordedSnapshots" | "discardStaging" | "cleanUpSource">;
-  readonly store: ActivationClient;
+  readonly store: ActivationClient & Pick<VolumeStoreClient, "list">;
 };
 
 export class VolumeTransferController extends Controller {
@@ -106,7 +108,19 @@ export class VolumeTransferController extends Controller {
     const { state } = this.context.queue;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     if (from === undefined || to === undefined) return;
+    const refusal = await this.#refusalForLeftData(transfer, from);
+    if (refusal !== undefined) throw refusal;
     await this.#input.client.checkMove(from, to, volumesOf(state, transfer), (volume) => hasData(state, volume, to));
+  }
+
+  /** Many images declare a VOLUME that stays empty. That is no data. */
+  async #refusalForLeftData(transfer: VolumeTransfer, from: Node): Promise<DavitError | undefined> {
+    const { state } = this.context.queue;
+    const left = dataLeftBy(state, transfer);
+    const names = left.flatMap(({ kind, source }) => (kind === "imageVolume" ? source : []));
+    const emptyNames = names.length === 0 ? [] : await findMissingVolumes(this.#input.store, from, names, "or empty");
+    const data = left.find(({ source }) => !emptyNames.includes(source));
+    return data && leftDataError(state, transfer, data);
   }
 
   /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
@@ -160,6 +174,9 @@ export class VolumeTransferController extends Controller {
       if (conflict === undefined) await queue.commit(beginCutover(id, worldOf, clock.nowMs()));
       else await this.#end(transfer, conflict);
     } else {
+      // A program such as Redis may write its first file as it stops.
+      const refusal = from && (await this.#refusalForLeftData(transfer, from));
+      if (refusal !== undefined) return await this.#end(transfer, `${refusal.message}; ${refusal.hint}`);
       if (from !== undefined) for (const volume of volumes) await client.copy(from, to, volume, true, signal);
       const behindBackupIds = from === undefined ? [] : await this.#volumesBehindLastBackup(from, volumes);
       const keptVolumeNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());

@@ -32,6 +32,7 @@ import { findCluster, type State, versionKey } from "../model/world.ts";
 import { portFieldsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/copies.ts";
+import { sentFileFields } from "./sent-files.ts";
 
 /** Returns the key of a task's section. */
 export function taskSectionKey(taskId: string): string {
@@ -258,7 +259,12 @@ export function templateValues(
 }
 
 /** Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node. */
-function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTemplate): readonly VolumeAssignment[] {
+export function volumesOf(
+  state: State,
+  task: Task,
+  nodeId: NodeId,
+  template: TaskTemplate,
+): readonly VolumeAssignment[] {
   const names = new Set<string>();
   for (const mount of template.container.mounts)
     if (mount.kind === "volume") names.add(mountedVolumeName(mount, task.slot));
@@ -268,7 +274,6 @@ function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTempl
     const pin = pinOf(state, volume.id);
     const { lineage } = pin;
     const mustExist = volume.external || createdNodesOf(pin).includes(nodeId);
-    const { parts, image } = volume.folder ?? {};
     const hasSubpath = template.container.mounts.some(
       (mount) => mount.kind === "volume" && mount.subpath !== undefined,
     );
@@ -279,10 +284,8 @@ function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTempl
       labels: volume.labels,
       external: volume.external,
       mustExist,
-      ...(mustExist || parts === undefined ? {} : { parts }),
-      ...(mustExist || image === undefined ? {} : { image }),
+      ...sentFileFields(state, volume, task),
       ...(hasSubpath && volume.folder !== undefined && { isLocalPath: true }),
-      ...(parts !== undefined && { noCopy: true }),
       // `lineage` identifies the version of the data that the task must get. `hadHistory` makes the agent refuse a
       // volume that Docker has created again. `checksDriver` makes it refuse a volume with another driver or options.
       ...(lineage !== undefined && copyOn(pin, nodeId, "current")

@@ -27,6 +27,7 @@ import { deployVolume } from "./stacks/deploy-volumes.ts";
 import { missingStandbyWarnings, patternTokenWarnings, serviceWarnings } from "./stacks/deploy-warnings.ts";
 import { type DeployContext, isOwnedByOtherStack, nameTakenError } from "./stacks/deployment.ts";
 import { resolveSecrets } from "./stacks/stack-secrets.ts";
+import { withEditsInMounts } from "./volumes/volume-edits.ts";
 
 /** The stack name that validation uses for a service without a stack. This name appears in error messages. */
 const PLACEHOLDER_STACK_NAME = "service";
@@ -50,7 +51,7 @@ export function deployOneService(
     checkStartable(state, `deploy ${request.spec.name}`, [request.spec]);
     checkStoredFolders(state, { name: stack, services: [request.spec], volumes: newVolumes });
     for (const volume of request.volumes ?? []) checkVolume(state, request.spec, volume);
-    const services = [resolveConfigs(state, withImage, existing, context)];
+    const services = [withEditsInMounts(state, resolveConfigs(state, withImage, existing, context), [])];
     const [spec = withImage] = resolveSecrets(state, { name: stack, services, volumes: [] }, []);
     const others = [...state.service.values()].filter((one) => one !== existing).map((one) => specOf(state, one));
     const siblings = others.filter((other) => other.stack === spec.stack);

@@ -20,7 +20,7 @@ import { isProgram } from "../model/program.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { MissingImage, MissingItem } from "../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
-import { FOLDER_PLATFORM, initialFoldersOf, storedFoldersOf } from "../model/stored-folder.ts";
+import { FOLDER_PLATFORM, sentFoldersOf, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
 import { type Command, type CommandOutcome, eventOf } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -152,12 +152,12 @@ export function imageUserFinder(state: State): (image: StoredImage) => readonly 
 }
 
 function imageUses(state: State): readonly { readonly reference: string; readonly spec: ServiceSpec }[] {
-  const volumes = [...state.volume.values()].filter(({ folder }) => folder?.image !== undefined);
+  const volumes = [...state.volume.values()].filter(({ folder }) => folder !== undefined);
   return [...state.serviceVersion.values()].flatMap(({ serviceId, spec }) => {
     // A removed service's versions remain until its last container is gone, but they start no new tasks.
     if (!state.service.has(serviceId)) return [];
     const { container } = spec.template;
-    const references = [container.image, ...storedFoldersOf(container), ...initialFoldersOf(volumes, container)].filter(
+    const references = [container.image, ...storedFoldersOf(container), ...sentFoldersOf(volumes, container)].filter(
       isClusterImage,
     );
     return references.map((reference) => ({ reference, spec }));

@@ -32,6 +32,7 @@ import { patchMap } from "./services.ts";
 import { removeNodeFromDeletion } from "./volumes/volume-deletions.ts";
 import { withdrawInvitationOf } from "./invitations.ts";
 import { stateAfter } from "../model/draft-state.ts";
+import { passPinsTo } from "./volumes/host-data.ts";
 
 /** Matches a valid node name. Names are restricted because they appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
@@ -86,9 +87,10 @@ export function updateNode(input: {
       ...(generic === undefined ? {} : { generic }),
     };
     const { index: _before, ...before } = node;
-    if (deepEqual(before, next)) return unchanged(node);
-    checkMeshHost(state, node, next);
     const changeSet = new ChangeSet();
+    if (patch.availability === "active") changeSet.addChanges(passPinsTo(state, node));
+    if (deepEqual(before, next)) return changeSet.finish(node);
+    checkMeshHost(state, node, next);
     const record = changeSet.replace("node", node, next);
     changeSet.addEvent(standardEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
     if (patch.role === "manager") unmarkDefaultManager(changeSet, state, node.id);

@@ -3,22 +3,22 @@
 // wait until a user chooses a copy or a backup. Pure.
 
 import { specOf } from "../facts/current-version.ts";
-import { folderPinsOf, writableHostFolders } from "../facts/host-folders.ts";
+import { writableHostFolders } from "../facts/host-folders.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { isGlobalService, nodesWith, pinOf } from "../facts/copies.ts";
+import { isGlobalService } from "../facts/copies.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, Service } from "../model/records.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
 import { meetsConstraint } from "../facts/constraint.ts";
 import { type AddedNode, addNode, type HostData, type NewNode } from "./add-node.ts";
-import { saveFolderPins } from "../plan/folder-pins.ts";
 import { type Command, type CommandOutcome, outcomeOf, unchanged } from "./command.ts";
 import { confirmDead, removeNode } from "./nodes.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { recordLostStandby } from "./standby-protection.ts";
 import { volumesOnlyOn } from "./volumes/node-data.ts";
-import { mountsVolume } from "../facts/volume-users.ts";
+import { passPinsTo } from "./volumes/host-data.ts";
+import { dataOf, placeOf } from "../facts/task-data.ts";
 
 /** The caller has made sure that the old node is not connected. */
 export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Command<AddedNode> {
@@ -38,10 +38,7 @@ export function replaceNode(oldId: NodeId, fields: NewNode, data: HostData): Com
     run(removeNode(oldId, { isHostCleaned: false, deletedVolumeNames: new Set() }));
     const { node, dataMessage } = run(addNode({ ...withSettingsOf(old, fields), availability }, data));
     run(() => recordDataAsLost(state, oldId));
-    const pins = folderPinsOf(state)
-      .filter(({ nodeId }) => nodeId === oldId)
-      .map((pin) => ({ ...pin, nodeId: node.id, nodeName: node.name, hostKey: node.hostKey }));
-    if (pins.length > 0) run(() => outcomeOf(undefined, saveFolderPins(state, pins)));
+    run(() => outcomeOf(undefined, passPinsTo(state, node, oldId)));
     const { lostStandby } = clusterOf(state);
     if (lostStandby?.nodeId === oldId)
       run(() => recordLostStandby(state, { ...lostStandby, nodeId: node.id, isReplaced: true }));
@@ -86,7 +83,8 @@ function withSettingsOf(old: Node, fields: NewNode): NewNode {
 
 /**
  * Names the data of a service that the new host would create empty, because no task waits for it: folders of the host,
- * and volumes of which each node has its own. A service whose tasks all run elsewhere does not come back by itself.
+ * volumes of images, and volumes of which each node has its own. A service whose tasks all run elsewhere does not come
+ * back by itself.
  */
 function describeEmptyData(state: State, service: Service, old: Node): readonly string[] {
   const spec = specOf(state, service);
@@ -96,10 +94,11 @@ function describeEmptyData(state: State, service: Service, old: Node): readonly 
   const status = state.nodeStatus.get(old.id);
   if (runsElsewhere || !spec.template.placement.constraints.every((one) => meetsConstraint(one, old, status)))
     return [];
-  const awaited = isGlobal ? [] : volumesOnlyOn(state, old.id);
-  const volumes = [...state.volume.values()]
-    .filter(({ id }) => nodesWith(pinOf(state, id), "current").includes(old.id))
-    .filter((volume) => !awaited.includes(volume) && mountsVolume(state, service, volume));
-  const places = [...writableHostFolders(spec), ...volumes.map(({ name }) => name)];
+  const awaitedNames = isGlobal ? [] : volumesOnlyOn(state, old.id).map(({ name }) => name);
+  const lost = dataOf(state, service).filter(
+    ({ nodeId, source, isAwaited }) => nodeId === old.id && isAwaited && !awaitedNames.includes(source),
+  );
+  // A folder has no known node if its service is global, or has not run yet.
+  const places = [...new Set([...writableHostFolders(spec), ...lost.map(placeOf)])];
   return places.length === 0 ? [] : [`${service.name} (${places.join(", ")})`];
 }

@@ -34,6 +34,7 @@ import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, rejectedAfterRollback, rollbackTarget, versionBeforeDeployment, versionsOf } from "./versions.ts";
 import { isProgram } from "../model/program.ts";
+import { needsRestartForFiles } from "./volumes/volume-edits.ts";
 
 /**
  * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to
@@ -228,6 +229,7 @@ export function applyRollback(
   const next = changeSet.replace("service", service, {
     ...withoutLastChangeFields(withSkipIfCompleted(state, service, targetVersion)),
     version: targetVersion,
+    ...(needsRestartForFiles(state, service, targetVersion) && { forceUpdateCount: service.forceUpdateCount + 1 }),
     previousVersion: service.version,
     rejectedVersions: rejectedAfterRollback(state, service, targetVersion),
     isRollback: true,

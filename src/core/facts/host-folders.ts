@@ -33,7 +33,7 @@ export function pinnedBindMounts({ template, unpinned = [] }: Mounter): readonly
   );
 }
 
-function plainPath(path: string): string {
+export function plainPath(path: string): string {
   return `/${path
     .split("/")
     .filter((part) => part !== "" && part !== ".")
@@ -52,7 +52,7 @@ export function writableHostFolders(spec: Mounter): readonly string[] {
   return hostFoldersOf(spec).flatMap(({ path, readOnly }) => (readOnly ? [] : path));
 }
 
-function isWithin(path: string, folder: string): boolean {
+export function isWithin(path: string, folder: string): boolean {
   return `${path}/`.startsWith(`${folder}/`);
 }
 
@@ -208,7 +208,7 @@ export function namesOneNode(constraints: readonly Constraint[]): boolean {
 }
 
 /** Other constraints end no tie, because a change of a node's labels must not take a service from its data. */
-function isExcludedByName(constraints: readonly Constraint[], { nodeName }: FolderPin): boolean {
+export function isExcludedByName(constraints: readonly Constraint[], { nodeName }: FolderPin): boolean {
   return constraints.some((one) => one.attribute === "node.hostname" && !predicateOf(one)(nodeName));
 }
 
@@ -220,11 +220,6 @@ export function folderNodeNamesOf(state: State, service: Service, { template }: 
   return [...new Set(ties.flatMap(({ pins }) => pins.map(({ nodeName }) => nodeName)))].sort();
 }
 
-export function unpinnedLine(folders: readonly HostFolder[]): string {
+export function unpinnedLine(folders: readonly Pick<HostFolder, "target">[]): string {
   return `x-davit.unpinned: [${[...new Set(folders.map(({ target }) => target))].join(", ")}]`;
-}
-
-/** Says how a service gets away from the node with its folders. */
-export function leavingAdvice(nodeName: string): string {
-  return `copy the folder to another node and deploy with the constraint node.hostname == THAT_NODE, or start without the data with node.hostname != ${nodeName}`;
 }

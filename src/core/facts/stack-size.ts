@@ -16,6 +16,7 @@ import { countNetworkRules, type RuleSource } from "./network-rules.ts";
 import { mainServiceOf } from "./sidecars.ts";
 import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 import { usedConfigIds } from "./used-configs.ts";
+import { sentPartsOf } from "../model/sent-files.ts";
 
 /** The kinds of records that count. */
 type MeasuredKind =
@@ -189,7 +190,7 @@ function createVolumeCounter(
 }
 
 function configsOf(versions: readonly ServiceVersion[], volumes: readonly Volume[]): ReadonlySet<string> {
-  const initialFiles = volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
+  const initialFiles = volumes.map((volume) => ({ parts: sentPartsOf(volume) }));
   const templates = versions.map(({ spec }) => spec.template);
   return usedConfigIds([...templates, { container: { mounts: [] }, volumes: initialFiles }]);
 }

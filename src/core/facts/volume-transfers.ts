@@ -7,7 +7,7 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node, Task, Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
-import { hasReleasedResources } from "./tasks.ts";
+import { hasTerminated } from "./tasks.ts";
 
 /** A volume that no task may currently mount on these nodes. */
 export type LockedVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly reason: string };
@@ -34,6 +34,16 @@ export function transferOf({ volumeTransfer }: State, id: VolumeId): VolumeTrans
   return [...volumeTransfer.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
+/** Whether davit is moving the task's configuration away from its node. That move stops the task when it is ready. */
+export function followsAutomaticMove({ volumeTransfer, volume }: State, { nodeId, volumes }: Task): boolean {
+  return volumeTransfer
+    .values()
+    .some(
+      ({ isAutomatic, from, volumeIds }) =>
+        isAutomatic === true && from === nodeId && volumeIds.some((id) => volumes.includes(volume.get(id)?.name ?? "")),
+    );
+}
+
 /** Returns the tasks on the source or target node that may still write to the volumes of a transfer. */
 export function tasksUsingTransfer(state: State, { volumeIds, from, to }: VolumeTransfer): readonly Task[] {
   const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));
@@ -42,7 +52,7 @@ export function tasksUsingTransfer(state: State, { volumeIds, from, to }: Volume
       (task.nodeId === from || task.nodeId === to) &&
       task.nodeId !== undefined &&
       task.volumes.some((name) => names.has(name)) &&
-      !hasReleasedResources(state, task),
+      !hasTerminated(state.taskStatus.get(task.id)),
   );
 }
 

@@ -149,6 +149,7 @@ const mountRule = kinds<Mount>({
     // Docker refuses such a path too, but confinement does not rely on that.
     subpath: (path) => (path.split("/").includes("..") ? refused(`mounts ${path}, which is outside its volume`) : []),
     perReplica: "allowed",
+    edit: "allowed",
   },
   bind: {
     // A grant names one exact path. Below a granted folder, a container could create a link to anywhere and mount that.

@@ -399,6 +399,7 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
     parts: "allowed",
     image: "allowed",
     digest: "allowed",
+    isEdit: "allowed",
     isFile: "allowed",
     isDevice: "allowed",
   }),
@@ -412,6 +413,8 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
   configuredByStack: "allowed",
   originalName: "allowed",
   isKeptAfterDataLoss: "allowed",
+  // The coordinator copies these from `folder`.
+  edits: () => [],
   editedAtMs: "allowed",
   predatesPreview: "allowed",
   isUnclaimed: "allowed",

@@ -8,6 +8,7 @@ import type { LogRetention } from "./log-retention.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
 import type { ContainerSpec, HealthSpec, HealthTimingField, ResourceSpec, RestartPolicy } from "./service-spec.ts";
 import type { ImageVolumes } from "./mounts.ts";
+import type { WantedFiles } from "./sent-files.ts";
 
 /** All data that the agent needs to run one task without the coordinator. */
 export type TaskAssignment = {
@@ -113,6 +114,10 @@ export type VolumeAssignment = {
   readonly parts?: readonly string[];
   /** The same for a large folder: the reference of the stored folder. */
   readonly image?: string;
+  /** Set if the volume may have the files of another version. `parts` or `image` then has those of this task. */
+  readonly wantedFiles?: WantedFiles;
+  /** Set if the volume had only sent files at the node's last report. */
+  readonly isConfiguration?: true;
   /** Set if the task mounts a subpath, and the volume takes the place of a file or folder of the user's machine. */
   readonly isLocalPath?: true;
   /** Set for the copy of a local folder. While it is empty, Docker would give it the image's files, owner and mode. */

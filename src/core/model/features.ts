@@ -53,6 +53,8 @@ export const FIRST_PROTOCOL = {
   projects: 9,
   /** The ingress trusts load balancers, redirects host names and compresses. */
   trustedProxies: 9,
+  /** Agents check the volumes of local files for writes, and give them the files of a task's version. */
+  sentFiles: 10,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

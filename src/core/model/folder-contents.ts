@@ -18,6 +18,8 @@ export type DirectoryOrLink =
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
 export const FOLDER_ROOT = ".";
+/** Placeholder files, whose only purpose is to keep an empty directory in a Git repository. */
+export const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitignore"]);
 /** The maximum number of files in this encoding. A larger folder is stored as an image (see stored-folder.ts). */
 export const MAX_FOLDER_FILES = 200;
 export const MAX_FOLDER_BYTES = 1_048_576;

@@ -41,6 +41,7 @@ import type { LogRetention } from "./log-retention.ts";
 import type { LimitSetting } from "./limits.ts";
 import type { StackGrants } from "./grants.ts";
 import type { NodeInvitation } from "./node-invitation.ts";
+import type { VolumeEdit } from "./sent-files.ts";
 
 export type Cluster = {
   readonly id: ClusterId;
@@ -161,7 +162,7 @@ export type Service = {
   readonly rejectedVersions?: readonly number[];
   /** For a migration: the versions that had completed at the time of its last change. */
   readonly completedVersions?: readonly number[];
-  /** Set by a rollback to one of `completedVersions`. Read it with `isRunSkipped`. */
+  /** Set by a rollback to one of `completedVersions`, and by a move of its volumes. Read it with `isRunSkipped`. */
   readonly skippedRun?: { readonly version: number; readonly forceUpdateCount: number };
   /**
    * Incremented by `update --force`. Tasks created with a lower value are replaced even if their template is unchanged.
@@ -615,7 +616,9 @@ export type NodeStatus = {
 // --- volumes, networks
 
 export type Volume = VolumeSpec & {
-  /** When a deployment last brought edited local files to the volume. */
+  /** The files that deployments have sent after those of `folder`, oldest first. */
+  readonly edits?: readonly VolumeEdit[];
+  /** When the files of `folder` were last replaced, which no rollback undoes. */
   readonly editedAtMs?: WallMs;
   /**
    * Set for a per-replica volume. `templateName` is the name of the declared volume, and `slot` is the replica's slot.

@@ -18,8 +18,8 @@ export function desiredReplicas(service: Pick<Service, "mode" | "idleReplicas" |
 }
 
 /**
- * Whether a migration was rolled back to a version that had already completed. It then gets no tasks and counts as
- * completed, until it is changed or restarted.
+ * Whether a migration was rolled back to a version that had already completed, or its volumes have moved since. It then
+ * gets no tasks and counts as completed, until it is changed or restarted.
  */
 export function isRunSkipped({ skippedRun, version, forceUpdateCount }: Service): boolean {
   return skippedRun?.version === version && skippedRun.forceUpdateCount === forceUpdateCount;

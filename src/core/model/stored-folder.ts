@@ -15,6 +15,7 @@ import {
 import { type ImageBlob, type ImageContent, manifestOf, referenceOf } from "./image.ts";
 import type { Mount } from "./mounts.ts";
 import type { VolumeSpec } from "./service-spec.ts";
+import { allSentFilesOf, type WithSentFiles } from "./sent-files.ts";
 
 const OS = "davit";
 const ARCHITECTURE = "folder";
@@ -180,14 +181,12 @@ export function storedFoldersOf({ mounts }: { readonly mounts: readonly Mount[] 
   return mounts.flatMap((mount) => (mount.kind === "folder" ? (mount.image ?? []) : []));
 }
 
-/** Returns the references of the stored folders that a container's volumes start with. */
-export function initialFoldersOf(
-  volumes: Iterable<VolumeSpec>,
+/** Returns the references of the stored folders that were sent for a container's volumes. */
+export function sentFoldersOf(
+  volumes: readonly (WithSentFiles & Pick<VolumeSpec, "name">)[],
   { mounts }: { readonly mounts: readonly Mount[] },
 ): readonly string[] {
-  return [...volumes].flatMap(({ name, folder }) =>
-    folder?.image !== undefined && mounts.some((mount) => mount.kind === "volume" && mount.volume === name)
-      ? folder.image
-      : [],
-  );
+  return volumes
+    .filter(({ name }) => mounts.some((mount) => mount.kind === "volume" && mount.volume === name))
+    .flatMap((volume) => allSentFilesOf(volume).flatMap(({ image }) => image ?? []));
 }

@@ -4,6 +4,7 @@
 import type { Lineage } from "./data-history.ts";
 import type { NodeId, VolumeId } from "./ids.ts";
 import type { ImageVolumes } from "./mounts.ts";
+import type { CopyContent } from "./sent-files.ts";
 
 /** Data that the volume's tasks use. A volume has one, unless a global service mounts it: then each node has its own. */
 export type CurrentCopy = {
@@ -27,6 +28,8 @@ export type CurrentCopy = {
    * back in time, as after the restore of a virtual machine's snapshot.
    */
   readonly dataId?: string;
+  /** For a `./file` or `./folder`: the node's last answer. After `written` it is not asked again. */
+  readonly content?: CopyContent;
   /** When a task last used it. Only kept during a conflict. */
   readonly usedAtMs?: number;
 };
@@ -44,6 +47,8 @@ export type InactiveCopy = {
    */
   readonly cause?: "moved" | "given_up";
   readonly sinceMs?: number;
+  /** Set if davit has left it by itself, as configuration, until its node has checked it once more. */
+  readonly content?: "sent";
   /** Set if it had no files at its node's last report. */
   readonly isEmpty?: true;
   readonly usedAtMs?: number;
@@ -94,6 +99,8 @@ export type VolumePin = {
   readonly wasBroughtBack?: true;
   /** The `outsidePaths` that the node with the current data has last reported. */
   readonly outsidePaths?: readonly string[];
+  /** When davit last began to move the volume by itself. A move that succeeds clears it. */
+  readonly lastMoveAttemptAtMs?: number;
   /** Why no node is suitable for the second copy that the volume should have. */
   readonly noReplicaReason?: string;
 };

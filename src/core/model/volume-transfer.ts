@@ -23,6 +23,8 @@ export type VolumeTransfer = {
   readonly replacedNodeId?: NodeId;
   /** Set if the transfer replaces an outdated copy with an empty volume, for `davit volume forget`. */
   readonly replacesWithEmptyVolume?: true;
+  /** Set if davit has begun the move, because the volumes are configuration and their services must leave the node. */
+  readonly isAutomatic?: true;
   readonly startedAtMs: number;
   /**
    * Set while the volumes are locked: no task may use them until the data is in place. Until the lock is set, their

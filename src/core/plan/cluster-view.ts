@@ -30,7 +30,7 @@ import {
   taskName,
   isHealthy,
 } from "../facts/tasks.ts";
-import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
+import { type LockedVolume, lockedVolumes, followsAutomaticMove } from "../facts/volume-transfers.ts";
 import { supports } from "../model/features.ts";
 import { fencingToken } from "../model/fencing-token.ts";
 import type { IdSource, NodeId, ServiceId, TaskId } from "../model/ids.ts";
@@ -268,6 +268,10 @@ export class ClusterView {
   lostReason({ record, isDownDuringEngineOutage }: EvaluatedTask): string {
     const name = this.nodeName(record.nodeId);
     return isDownDuringEngineOutage ? `Docker does not answer on ${name}` : `${name} is lost`;
+  }
+
+  followsAutomaticMove(task: Task): boolean {
+    return followsAutomaticMove(this.#world.state, task);
   }
 
   isLost(id: NodeId): boolean {

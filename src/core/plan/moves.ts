@@ -14,6 +14,7 @@ import { findUnmetConstraint } from "../facts/node-constraints.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "./service-snapshot.ts";
+import { followsAutomaticMove } from "../facts/volume-transfers.ts";
 
 /** Counts how many more tasks of a service may start to move in this plan. */
 export class MoveBudget {
@@ -230,8 +231,23 @@ export function shutdownTasksOf(state: State, nodeId: NodeId): ShutdownTasks {
       .filter((task) => !hasFailed(state.taskStatus.get(task.id)))
       .map(({ replaces }) => replaces),
   );
-  const nodeTasks = tasks.filter((task) => task.nodeId === nodeId && !hasReleasedResources(state, task));
+  const newestIds = new Set(
+    new Map(
+      tasks
+        .filter((task) => followsAutomaticMove(state, task))
+        .sort((a, b) => a.createdAtMs - b.createdAtMs)
+        .map(({ id, serviceId, slot }) => [`${serviceId} ${slot}`, id]),
+    ).values(),
+  );
+  // The last changes are copied after the task has ended, so the host must wait for that too.
+  const isBeingMoved = ({ id }: Task): boolean => newestIds.has(id);
+  const nodeTasks = tasks.filter(
+    (task) => task.nodeId === nodeId && (!hasReleasedResources(state, task) || isBeingMoved(task)),
+  );
   const isMoving = (task: Task): boolean =>
-    task.desired !== "running" || task.deregistration !== undefined || replacedTaskIds.has(task.id);
+    task.desired !== "running" ||
+    task.deregistration !== undefined ||
+    replacedTaskIds.has(task.id) ||
+    isBeingMoved(task);
   return { moving: nodeTasks.filter(isMoving), staying: nodeTasks.filter((task) => !isMoving(task)) };
 }

@@ -283,7 +283,7 @@ function historyLimitWhileIdle({ service: { idleReplicas, mode, version }, versi
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
   if (service.stopped === true) return "its service was stopped";
-  if (isRunSkipped(service)) return "its service was rolled back";
+  if (isRunSkipped(service)) return service.isRollback ? "its service was rolled back" : "its volumes have moved";
   if (service.idleReplicas !== undefined) return "its service is idle: it had no connections";
   if (service.mode.kind === "replicated") return `scaled to ${service.mode.replicas}`;
   const node = view.node(record.nodeId);

@@ -13,6 +13,7 @@ import { secretValueIdsOf } from "../model/secret.ts";
 import type { State, World } from "../model/world.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
+import { sentPartsOf } from "../model/sent-files.ts";
 
 /**
  * Removes the oldest ended tasks of one slot (replica number) until `historyLimit` remain. Also removes tasks whose
@@ -80,7 +81,7 @@ export function planRemovedService(
 export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (state.configFile.size === 0) return;
   const mountedIds = usedConfigIds([...state.serviceVersion.values()].map((version) => version.spec.template));
-  const initialVolumeFiles = [...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []);
+  const initialVolumeFiles = [...state.volume.values()].flatMap(sentPartsOf);
   const neededIds = new Set([...initialVolumeFiles, ...namedConfigsOf(state).map(({ file }) => file)]);
   const ids = [...state.configFile.keys()].filter((id) => !mountedIds.has(id) && !neededIds.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "removeConfigs", ids });

@@ -411,6 +411,7 @@ function planMove(
     builder.stopGracefully(task, reason);
     return "";
   }
+  if (view.followsAutomaticMove(task.record)) return `${reason}; its files are copied to another node first`;
   if (isStopFirst(snapshot, version) && drainUntilMs(view, task) !== undefined && !wouldFit())
     return `${reason}; no other node is eligible, so the task stays until the drain deadline`;
   if (!budget.tryConsume(task)) return `${reason}; it ${budget.waitReason}`;

@@ -30,6 +30,8 @@ import type {
   ActivateResponse,
   AssignRoleRequest,
   ListVolumesResponse,
+  CheckFilesRequest,
+  CheckFilesResponse,
 } from "./volume-store-calls.ts";
 
 /** The permission scopes of tokens. Each endpoint requires one of them. */
@@ -110,6 +112,7 @@ type Messages = {
   volumeOperation: { request: { query: { readonly name: string } }; frames: true };
   listVolumes: { request: object; json: ListVolumesResponse };
   assignVolumeRole: { request: { json: AssignRoleRequest }; json: DataHistory };
+  checkVolumeFiles: { request: { json: CheckFilesRequest }; json: CheckFilesResponse };
   activateVolume: { request: { json: ActivateRequest }; json: ActivateResponse };
   checkImage: { request: { json: CheckImageRequest }; json: CheckImageResponse };
   /** The body is a compressed image archive. */
@@ -172,6 +175,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   volumeOperation: { method: "POST", path: "/v1/volumes/operation", scope: "agent:host" },
   listVolumes: { method: "GET", path: "/v1/volumes", scope: "agent:observe" },
   assignVolumeRole: { method: "POST", path: "/v1/volumes/role", scope: "agent:host" },
+  checkVolumeFiles: { method: "POST", path: "/v1/volumes/check-files", scope: "agent:host" },
   activateVolume: { method: "POST", path: "/v1/volumes/activate", scope: "agent:host" },
   checkImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },

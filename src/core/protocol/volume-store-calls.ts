@@ -1,9 +1,11 @@
-// Defines three requests from the coordinator to an agent. The first lists the node's volumes. The second records
+// Defines four requests from the coordinator to an agent. The first lists the node's volumes. The second records
 // whether a volume's data is current, in the history that is stored with the data. The third activates new data: it
-// replaces a volume's data with that of a temporary (staging) volume. Data only.
+// replaces a volume's data with that of a temporary (staging) volume. The fourth asks whether a task has written to the
+// files that a deployment has sent. Data only.
 
 import type { DataHistory, Lineage } from "../model/data-history.ts";
 import type { BackupNote } from "../model/volume-backup.ts";
+import type { CopyContent, KnownFiles } from "../model/sent-files.ts";
 
 /** A Docker volume on a node. */
 export type StoredVolume = {
@@ -92,3 +94,8 @@ export type ActivateRequest = {
 
 /** `keptAs` names the volume that holds the replaced data. It is absent if nothing had to be kept. */
 export type ActivateResponse = { readonly keptAs?: string };
+
+export type CheckFilesRequest = { readonly volume: string; readonly known: KnownFiles };
+
+/** Without `content`, the volume is gone or has only placeholders. */
+export type CheckFilesResponse = { readonly content?: CopyContent };

@@ -43,7 +43,7 @@ export function withTie(pin: VolumePin, nodeIds: readonly NodeId[]): VolumePin {
 
 /** What nodes have reported about a generation, and what moves have copied into it, does not hold for the next one. */
 export function withLineage(pin: VolumePin, lineage: Lineage | undefined): VolumePin {
-  return mapCurrent(withoutMoves(withFields(pin, { lineage })), () => ({ dataId: undefined }));
+  return mapCurrent(withoutMoves(withFields(pin, { lineage })), () => ({ dataId: undefined, content: undefined }));
 }
 
 export function withoutMoves(pin: VolumePin): VolumePin {

@@ -76,11 +76,13 @@ export function recoveryAdvice(
     .toSorted((a, b) => Number(a.isPoorChoice) - Number(b.isPoorChoice) || (b.at ?? "").localeCompare(a.at ?? ""))
     .map(({ text }) => text);
   const emptyCommand = node === undefined ? `davit volume forget ${name}` : `davit volume adopt ${name} --node ${node}`;
+  const emptyStart =
+    volume.folder === undefined ? "without their data" : `with only what was deployed of '${volume.folder}'`;
   const alternatives = others.length === 0 ? "" : `. Only if you want different data, run ${others.join(", or ")}`;
   const advice =
     best === undefined
-      ? `run ${emptyCommand} (the services then start without their data: davit knows of no second copy, old data or backup)`
-      : `run ${best}${alternatives}. As a last resort, run ${emptyCommand} (the services then start without their data)`;
+      ? `run ${emptyCommand} (the services then start ${emptyStart}: davit knows of no second copy, old data or backup)`
+      : `run ${best}${alternatives}. As a last resort, run ${emptyCommand} (the services then start ${emptyStart})`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
 }
 

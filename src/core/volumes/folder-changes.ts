@@ -2,12 +2,13 @@
 // they are still those that an earlier deployment has sent. Pure.
 
 import { canonicalJson } from "../model/canonical.ts";
-import { FOLDER_ROOT, type FolderEntry } from "../model/folder-contents.ts";
+import { FOLDER_ROOT, type FolderEntry, PLACEHOLDERS } from "../model/folder-contents.ts";
 import type { LocalEntry } from "../model/stored-folder.ts";
+import type { KnownFiles } from "../model/sent-files.ts";
 
 /** `content` identifies the entry's kind and content. Owners and times do not count: they differ between checkouts. */
 export type ListedFile = { readonly path: string; readonly content: string };
-type Hash = (bytes: Uint8Array) => string;
+export type Hash = (bytes: Uint8Array) => string;
 
 export const DIRECTORY = "directory";
 /** A listing ends after this size, which allows 400 bytes for each entry of the largest folder. */
@@ -38,7 +39,21 @@ export function listEntries(entries: readonly (FolderEntry | LocalEntry)[], hash
 /** Directories do not count, because Docker creates some as mount points. */
 export function digestOfFiles(files: readonly ListedFile[], hash: Hash): string {
   const sorted = files.filter(({ content }) => content !== DIRECTORY).toSorted((a, b) => (a.path < b.path ? -1 : 1));
-  return hash(Buffer.from(canonicalJson(sorted)));
+  return hash(Buffer.from(canonicalJson(sorted.map(({ path, content }) => ({ path, content })))));
+}
+
+/** Returns the digest of the sent files that a volume has, or undefined if a task has written to it. */
+export function findSentDigest(stored: readonly ListedFile[], known: KnownFiles, hash: Hash): string | undefined {
+  const emptyHash = hash(new Uint8Array());
+  const stubs = stored.filter(({ path, content }) => known.mountPoints.includes(path) && content.endsWith(emptyHash));
+  // An empty file at a mount point may also have been sent.
+  return [stored, stored.filter((file) => !stubs.includes(file))]
+    .map((files) => digestOfFiles(files, hash))
+    .find((digest) => known.digests.includes(digest));
+}
+
+export function hasOnlyPlaceholders(files: readonly ListedFile[]): boolean {
+  return files.every(({ path, content }) => content === DIRECTORY || PLACEHOLDERS.has(path.split("/").at(-1) ?? ""));
 }
 
 export type FolderComparison = {

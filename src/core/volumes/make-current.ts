@@ -38,7 +38,9 @@ type NewGeneration =
   | { readonly kind: "tied"; readonly isPresent: boolean; readonly removedNodeIds: readonly NodeId[] }
   /** It was the second copy, with the writes until `sinceMs`. */
   | { readonly kind: "promoted"; readonly sinceMs: number | undefined }
-  | { readonly kind: "moved" | "imported" };
+  /** The volume was configuration on a node that is lost, and starts with the sent files again. */
+  | { readonly kind: "resent" }
+  | { readonly kind: "moved" | "imported"; readonly isAutomatic?: true | undefined };
 
 /** A move and an import write a history, so a task must refuse a volume without one even before the node reports it. */
 const WRITTEN = { presence: "present", hasHistory: true } as const;
@@ -77,9 +79,12 @@ export function makeCurrent(pin: VolumePin, nodeIds: readonly NodeId[], cause: C
       return takeOver(startOver(pin, lineage, { cause: "given_up", sinceMs: cause.sinceMs }), nodeIds, {
         presence: "present",
       });
+    case "resent":
+      // A task may have started on a planned copy without a report.
+      return takeOver(startOver({ ...pin, hasReplacedData: true }, lineage, { content: "sent" }), nodeIds, {});
     case "moved": {
       const { wasResetToEmpty, skippedBackup } = pin;
-      const next = startOver(pin, lineage, { cause: "moved" });
+      const next = startOver(pin, lineage, { cause: "moved", content: cause.isAutomatic && "sent" });
       return takeOver(withFields(next, { wasResetToEmpty, skippedBackup }), nodeIds, WRITTEN);
     }
     case "imported": {
@@ -133,7 +138,7 @@ function takeOver(
   return place === "beside" ? next : discard(next, "inactive", nodeIds);
 }
 
-type Retirement = Partial<Settable<Pick<InactiveCopy, "cause" | "sinceMs">>>;
+type Retirement = Partial<Settable<Pick<InactiveCopy, "cause" | "sinceMs" | "content">>>;
 
 /** Makes the current copies on these nodes inactive. */
 function retire(pin: VolumePin, nodeIds: readonly NodeId[], retirement: Retirement = {}): VolumePin {

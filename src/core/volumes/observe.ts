@@ -8,6 +8,7 @@ import type { CurrentCopy, InactiveCopy, VolumePin } from "../model/volume-pin.t
 import { mapCurrent, withCopies, withFields, withLineage, withoutMoves, withTie } from "./copy-list.ts";
 import { discard } from "./discard.ts";
 import { type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
+import type { CopyContent } from "../model/sent-files.ts";
 
 export type Observation =
   /** Tasks have had the current copies on these nodes. */
@@ -22,6 +23,8 @@ export type Observation =
   | { readonly kind: "unchecked"; readonly nodeId: NodeId; readonly lineage: Lineage }
   /** The current data has another generation than the pin says, or an unknown one. */
   | { readonly kind: "generation"; readonly lineage: Lineage | undefined }
+  /** What a copy of a `./file` or `./folder` has. Undefined if that is unknown. */
+  | { readonly kind: "content"; readonly nodeId: NodeId; readonly content: CopyContent | undefined }
   | ({ readonly kind: "listed" } & Listing);
 
 /** What the nodes have under the volume's name. A node that has not answered keeps its copy as it is. */
@@ -71,9 +74,22 @@ export function observe(pin: VolumePin, seen: Observation): VolumePin {
     }
     case "generation":
       return withLineage(pin, seen.lineage);
+    case "content":
+      return observeContent(pin, seen.nodeId, seen.content);
     case "listed":
       return seen.isGlobal ? observeSeparateData(pin, seen) : observeData(pin, seen);
   }
+}
+
+/** The writes in a copy that was left are given up, unless a move has taken them along. */
+function observeContent(pin: VolumePin, nodeId: NodeId, content: CopyContent | undefined): VolumePin {
+  const copies = pin.copies.map((copy) => {
+    if (copy.nodeId !== nodeId) return copy;
+    if (copy.role === "current") return withFields(copy, { content });
+    if (copy.role !== "inactive" || copy.content === undefined) return copy;
+    return withFields(copy, { content: undefined, cause: copy.cause ?? (content === "written" && "given_up") });
+  });
+  return withCopies(pin, copies);
 }
 
 /** Old data on which a global service has run is that node's current data. */

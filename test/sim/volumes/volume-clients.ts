@@ -54,6 +54,12 @@ export class SimVolumeClients implements VolumeClients {
       this.#call(node, `${request.volume} is ${request.assignment.role}`, (_, host) =>
         this.#model.storeOf(host).assignRole(request),
       ),
+    // The model has no files of deployments, only writes.
+    checkFiles: (node, { volume }) =>
+      this.#call(node, `check ${volume}`, async (_, host) => {
+        const writes = this.#model.diskOf(host).writesOf(volume);
+        return writes === undefined ? {} : { content: writes.length === 0 ? "sent" : "written" };
+      }),
     swapInStagedData: (node, request) =>
       this.#call(node, `activate ${request.volume} (${request.content.kind})`, (_, host) => {
         if (request.content.kind === "new") this.#checks.userChose(request.volume);

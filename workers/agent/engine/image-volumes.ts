@@ -13,6 +13,7 @@ import {
 } from "../../../src/core/model/mounts.ts";
 import { type ContainerRequest, EngineError } from "../../../src/ports/container-engine.ts";
 import type { ContainerInspectJson } from "./wire.ts";
+import { hasValidHistoryFile } from "../volumes/has-history.ts";
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
 
@@ -45,7 +46,9 @@ export async function findEmptyImageVolumes({ Mounts }: ContainerInspectJson): P
   for (const { Name = "", Source } of Mounts ?? []) {
     if (!isImageVolumeName(Name)) continue;
     const entries = await readdir(Source).catch(() => undefined);
-    if (entries?.length === 0) names.push(Name);
+    // One with a history has become a named volume.
+    const volume = { name: Name, path: Source, driver: "local", labels: {}, options: {} };
+    if (entries?.length === 0 && !(await hasValidHistoryFile(volume))) names.push(Name);
   }
   return names;
 }

@@ -13,6 +13,7 @@ import type { VolumeStore } from "../volumes/store/volume-store.ts";
 import type { LogArchive } from "../logs/log-archive.ts";
 import type { JoinTunnel } from "./join-tunnel.ts";
 import type { StagedImages } from "../images/staged-images.ts";
+import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
 
 export type HttpHandlerContext = {
   readonly core: AgentCore;
@@ -27,6 +28,7 @@ export type HttpHandlerContext = {
   readonly volumes: EngineVolumes;
   readonly volumeOperationDeps: VolumeOperationDeps;
   readonly volumeStore: VolumeStore;
+  readonly sentFiles: SentFilesStore;
   readonly dashboard: Pick<DashboardTunnel, "serve">;
   readonly joins: Pick<JoinTunnel, "serve">;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };

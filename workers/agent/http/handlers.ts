@@ -136,6 +136,7 @@ const HANDLERS: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => await volumeStore.assignRole(await json()),
   },
+  checkVolumeFiles: { format: "json", handle: async ({ sentFiles }, { json }) => await sentFiles.check(await json()) },
   activateVolume: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => await volumeStore.activate(await json()),

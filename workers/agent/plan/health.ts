@@ -121,8 +121,10 @@ function healthAfterFailure(assignment: TaskAssignment, run: TaskRun, output: st
   return { kind: "pending", reason: `${WAIT_REASON}, and is not restarted because it has data: ${output}`, output };
 }
 
-function hasData({ container }: TaskAssignment, { status }: TaskRun): boolean {
-  return localDataOf(container, Object.keys(status.imageVolumes ?? {})).length > 0;
+function hasData({ container, volumes }: TaskAssignment, { status }: TaskRun): boolean {
+  return localDataOf(container, Object.keys(status.imageVolumes ?? {})).some(
+    ({ source }) => !volumes.some(({ name, isConfiguration }) => name === source && isConfiguration),
+  );
 }
 
 /** Records that the check has passed, or the output of a failing check that the task waits for. */

@@ -202,7 +202,8 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
   switch (inspection.kind) {
     case "present": {
       const mismatch = describeVolumeMismatch(volume, inspection);
-      if (mismatch === undefined) return { kind: "ready" };
+      if (mismatch === undefined)
+        return (volume.wantedFiles && fetchSentFiles(input, volume, run)) ?? { kind: "ready" };
       const reason = `a Docker volume ${name} already exists on ${nodeName}, and ${mismatch}: give the volume another name, or check that one on ${nodeName} and remove it with \`docker volume rm ${name}\``;
       return { kind: "rejected", cause: "volume", reason };
     }
@@ -222,16 +223,23 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
           reason: `volume ${name} is gone from ${nodeName}, where its data was: use its second copy (davit volume promote ${name}) or a backup (davit volume restore ${name}) if it has one. As a last resort, start with an empty volume: davit volume adopt ${name} --node ${nodeName}`,
         };
       }
-      // Fetch the volume's initial contents first. `parts` lists their chunks, each stored as a config.
-      const chunkPreparations = (volume.image === undefined ? (volume.parts ?? []) : [volume.image]).map((config) =>
-        prepareConfig(input, { config, name }, run),
-      );
       return (
-        chunkPreparations.find(({ kind }) => kind !== "ready") ??
+        fetchSentFiles(input, volume, run) ??
         needsOperation({ kind: "createVolume", pool: "change", resourceKey, volume: withClusterLabel(input, volume) })
       );
     }
   }
+}
+
+/** Returns undefined once the node has the volume's files. `parts` lists their chunks, each stored as a config. */
+function fetchSentFiles(
+  input: PlanInput,
+  { name, image, parts = [] }: VolumeAssignment,
+  run: TaskRun,
+): Preparation | undefined {
+  return (image === undefined ? parts : [image])
+    .map((config) => prepareConfig(input, { config, name }, run))
+    .find(({ kind }) => kind !== "ready");
 }
 
 /** Adds the cluster label. When davit is uninstalled, the label is used to find the volume. */

@@ -86,6 +86,10 @@ export class ConfigStore {
     await this.#disk.remove(unfinishedMarker(name));
   }
 
+  async writeFiles({ name, parts = [] }: VolumeAssignment, path: string): Promise<void> {
+    await this.#disk.writeFolder(path, await this.#queue.run(() => this.#readEntries(name, parts)));
+  }
+
   /** Whether the volume was created but its initial contents are incomplete. */
   async hasIncompleteInitialFiles(volume: string): Promise<boolean> {
     return (await this.#disk.read(unfinishedMarker(volume))) !== undefined;

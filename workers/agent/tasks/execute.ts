@@ -4,7 +4,7 @@
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
-import type { LoginsAssignment } from "../../../src/core/model/assignments.ts";
+import type { LoginsAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import { optionalField } from "../../../src/core/model/optional-field.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
@@ -202,6 +202,17 @@ async function runVolumeOperation(
     return path;
   });
   return { ok: true, volume: { kind: "present", atMs: clock.nowMs(), driver, options } };
+}
+
+/** Writes the files that were sent for a volume to an empty directory. */
+export function writeSentFiles(
+  { configs, folders }: Pick<ExecuteContext, "configs" | "folders">,
+  volume: VolumeAssignment,
+  path: string,
+): Promise<void> {
+  return volume.image === undefined
+    ? configs.writeFiles(volume, path)
+    : requireFolders(folders).fillVolume(volume.image, path);
 }
 
 async function runContainerOperation(

@@ -32,7 +32,7 @@ import {
   type TaskRun,
 } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
-import { execute } from "./execute.ts";
+import { execute, writeSentFiles } from "./execute.ts";
 import { LogSaver } from "./log-saver.ts";
 import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
@@ -262,12 +262,15 @@ export class Reconciler {
   }
 
   async #prepareTaskStart(taskId: TaskId): Promise<void> {
-    const { assignments, checkAndRecordVolumeUse, fence } = this.#context;
+    const { assignments, checkAndRecordVolumeUse, sentFiles, fence } = this.#context;
     const assignment = assignments.tasks.get(taskId);
     await checkAndRecordVolumeUse?.(assignment?.volumes ?? [], {
       stack: assignment?.stack,
       service: assignment?.isOneOff ? undefined : assignment?.serviceName,
     });
+    await sentFiles?.putInPlace(assignment?.volumes ?? [], (volume, path) =>
+      writeSentFiles(this.#context, volume, path),
+    );
     // Create the task's cgroup again: a reboot deletes the cgroup, but not the container.
     if (assignment?.leaseMs !== undefined) await fence.registerTask(taskId);
   }

@@ -3,13 +3,18 @@
 
 import { posix } from "node:path";
 import { isImageVolumeName } from "../../../src/core/model/mounts.ts";
-import type { EngineVolume, EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import { HistoryFiles } from "./store/history-files.ts";
+import { createVolumeDisk } from "./store/volume-disk.ts";
 
-/** Returns these paths as the volume's running containers see them. Leaves out those that have no files. */
+/**
+ * Returns these paths as the volume's running containers see them. Leaves out those that have no files, and those whose
+ * Docker volume a Compose file has declared.
+ */
 export async function findPathsOutsideVolume(
   volumes: Pick<EngineVolumes, "containersUsing" | "inspect">,
   name: string,
-  isEmpty: (volume: EngineVolume) => Promise<boolean>,
+  files: Pick<HistoryFiles, "read"> = new HistoryFiles(createVolumeDisk()),
 ): Promise<readonly string[]> {
   const paths = new Set<string>();
   for (const { state, mounts = [] } of await volumes.containersUsing(name)) {
@@ -18,7 +23,8 @@ export async function findPathsOutsideVolume(
     for (const { volume, target } of mounts) {
       if (!isImageVolumeName(volume) || !folders.some((folder) => target.startsWith(folder))) continue;
       const imageVolume = await volumes.inspect(volume);
-      if (imageVolume !== undefined && !(await isEmpty(imageVolume))) paths.add(target);
+      const data = imageVolume && (await files.read(imageVolume));
+      if (data?.folder.isEmpty === false && data.history === undefined) paths.add(target);
     }
   }
   return [...paths].sort();

@@ -1,4 +1,5 @@
-// Checks a rollback against the edits of writable local files and folders. They are in no version, so they stay. Pure.
+// Checks a rollback against edits of writable local files and folders that are in no version, and so stay. davit 0.4.0
+// made such edits, and still does as a command line or an agent. Pure.
 
 import { specOf } from "../../facts/current-version.ts";
 import { volumeNames } from "../../facts/per-replica-volumes.ts";
@@ -7,7 +8,7 @@ import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import { versionsOf } from "../versions.ts";
 
-const REMEDY = "restore the previous files and run davit deploy. A rollback restores only what is mounted with :ro";
+const REMEDY = "restore the previous files and run davit deploy";
 
 /** Throws `conflict` if the last deployment of these services made no version, so that an earlier one would be undone. */
 export function checkEditedFiles(state: State, name: string, services: readonly Service[]): void {

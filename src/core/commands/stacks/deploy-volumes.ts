@@ -22,6 +22,12 @@ import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
 import { formerServicesOf, mountsVolume } from "../../facts/volume-users.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
+import { editsAfter } from "../volumes/volume-edits.ts";
+import { copiesWith, pinOf } from "../../facts/copies.ts";
+import { observe } from "../../volumes/observe.ts";
+import { putPin } from "../../volumes/copy-list.ts";
+import { takeOverImageVolume } from "../volumes/host-data.ts";
+import { withFirstDigest } from "../../volumes/first-digest.ts";
 
 /**
  * Creates or updates a volume. If no stack owns the volume, `configuredByStack` is the stack that manages its settings for
@@ -46,7 +52,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
     deploy.warnings.push(
       `volume ${spec.name} belongs to the preview ${existing.stack ?? ""}. If no service of ${deploy.stack} mounts it when the preview has expired, davit deletes its data`,
     );
-  const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
+  const next = desiredVolume(deploy.state, deploy.stack, withEdit(deploy, existing, spec), spec);
   if (spec.backup !== undefined || next.backup === undefined) confirmRetention(deploy, existing);
   const { index: _index, configuredByStack: previousSettingsOwner, ...before } = existing;
   const { configuredByStack: settingsOwner, ...after } = next;
@@ -74,11 +80,26 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
       },
     );
   }
-  const edit = existing.folder?.digest === next.folder?.digest ? {} : { editedAtMs: deploy.context.nowMs };
+  const edit =
+    next.edits !== undefined || existing.folder?.digest === next.folder?.digest
+      ? {}
+      : { editedAtMs: deploy.context.nowMs };
   deploy.changeSet.replace("volume", existing, { ...next, ...edit });
   for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
     deploy.changeSet.replace("volume", perReplicaVolume, withSettings(withOwnerStack(perReplicaVolume, next), next));
   addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+/** A client sends an edit only after it has found no writes, so the nodes are asked again about earlier ones. */
+function withEdit({ state, context, changeSet }: DeployContext, volume: Volume, spec: VolumeSpec): Volume {
+  const edits = editsAfter(state, volume, spec);
+  if (edits === undefined) return volume;
+  const before = pinOf(state, volume.id);
+  const pin = copiesWith(before, "current")
+    .filter(({ content }) => content === "written")
+    .reduce((next, { nodeId }) => observe(next, { kind: "content", nodeId, content: undefined }), before);
+  if (pin !== before) changeSet.addChange(putPin(pin));
+  return { ...withFirstDigest(state, volume, context.hashBytes), edits };
 }
 
 function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
@@ -89,14 +110,21 @@ function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const settingsOwner =
     owningStackOf(spec) === undefined && hasBackupOrReplica(spec) ? { configuredByStack: deploy.stack } : {};
   const check = spec.external ? {} : ({ checksDriver: true } as const);
-  deploy.changeSet.create("volume", { ...spec, ...settingsOwner, ...check, id, createdAtMs: deploy.context.nowMs });
+  const volume = deploy.changeSet.create("volume", {
+    ...spec,
+    ...settingsOwner,
+    ...check,
+    id,
+    createdAtMs: deploy.context.nowMs,
+  });
+  deploy.changeSet.addChanges(takeOverImageVolume(deploy.state, volume));
   addStepWithEvent(deploy, "create", "volume", { id, name: spec.name }, describeNewVolume(spec));
 }
 
 function describeNewVolume({ external, driver, folder }: VolumeSpec): string {
   if (external) return "external";
   if (folder?.parts === undefined || folder.isDevice === true) return `driver ${driver}`;
-  return `a copy of '${folder.path}'; its services wait for its node if that is down, unless all mount it with :ro`;
+  return `a copy of '${folder.path}', which stays on one node once a task writes to it`;
 }
 
 /**

@@ -21,6 +21,7 @@ import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 import { isMountedOnlyGlobally, mountsVolume } from "../../facts/volume-users.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
 import { stateAfter } from "../../model/draft-state.ts";
+import { isConfiguration } from "../../facts/sent-files.ts";
 
 /**
  * `state` is the state before the deployment. A volume with `originalName` holds the old data that an import or a
@@ -51,7 +52,7 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...placementWarnings(state, services),
     ...nameWarnings(state, services),
     ...portAddressWarnings(state, services),
-    ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
+    ...services.flatMap((service) => sharedVolumeWarning(service, configurationNamesOf(state)) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
     ...services.flatMap((service) =>
       service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],
@@ -137,4 +138,8 @@ function globalBackupWarning(state: State, volume: Volume): readonly string[] {
   return [
     `volume ${volume.name} cannot be backed up once its global service runs on a second node: use x-davit.per_replica instead of a global service`,
   ];
+}
+
+function configurationNamesOf(state: State): readonly string[] {
+  return [...state.volume.values()].flatMap((volume) => (isConfiguration(state, volume) ? volume.name : []));
 }

@@ -175,6 +175,7 @@ function describeMountChanges(before: unknown, after: unknown): string {
     else if (target === FILES_FOLDER) descriptions.push("files changed");
     else if (oldMount?.kind === "folder" && newMount?.kind === "folder")
       descriptions.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${newMount.name} changed`);
+    else if (deepEqual({ ...oldMount, edit: "" }, { ...newMount, edit: "" })) descriptions.push(`${target} changed`);
     else changedTargets.push(`${oldMount === undefined ? "+" : newMount === undefined ? "-" : "~"}${target}`);
   }
   if (descriptions.length === 0 && changedTargets.length === 0) return "order of mounts";

@@ -8,6 +8,7 @@ import type { Volume } from "../../model/records.ts";
 import type { Mount } from "../../model/mounts.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
+import { withEditsInMounts } from "./volume-edits.ts";
 
 /**
  * Assigns each folder its existing volume, or a new volume with an unused name. `isDevice` means that the Compose file
@@ -42,7 +43,9 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
     if (existing === undefined || hasNewFiles) return { ...volume, name };
     return { ...volume, name, folder: { path, ...(volume.folder.isFile === true && { isFile: true }) } };
   });
-  const services = spec.services.map((service) => withRenamedVolumes(service, names));
+  const services = spec.services.map((service) =>
+    withEditsInMounts(state, withRenamedVolumes(service, names), volumes),
+  );
   return { ...spec, volumes, services, ...withoutUnneededConfigs(spec, volumes) };
 }
 

@@ -4,11 +4,19 @@
 import type { ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
 
 /** Returns the warning, or undefined if at most one task at a time writes to each volume. */
-export function sharedVolumeWarning({ name, mode, template, autoscale }: ServiceSpec): string | undefined {
+export function sharedVolumeWarning(
+  { name, mode, template, autoscale }: ServiceSpec,
+  configurationNames: readonly string[] = [],
+): string | undefined {
   const taskCount = autoscale?.max ?? concurrentTaskCount(mode);
   if (taskCount < 2) return undefined;
   const writableVolumes = template.container.mounts.flatMap((mount) =>
-    mount.kind === "volume" && !mount.readOnly && mount.perReplica !== true ? [mount.volume] : [],
+    mount.kind === "volume" &&
+    !mount.readOnly &&
+    mount.perReplica !== true &&
+    !configurationNames.includes(mount.volume)
+      ? [mount.volume]
+      : [],
   );
   if (writableVolumes.length === 0) return undefined;
   const volumes = [...new Set(writableVolumes)].join(", ");

@@ -23,10 +23,12 @@ import { backupChangesAfterTransfer } from "../../backups/ownership.ts";
 import { switchData } from "./volumes.ts";
 import { volumesToSwitch } from "../../volumes/volume-groups.ts";
 import { expiresWithPreview } from "../../facts/preview-volumes.ts";
-import { isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
+import { isDataMissing, nodesWith, pinOf, copyOn } from "../../facts/copies.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
+import { keepCompleted } from "./completed-services.ts";
+import type { VolumePin } from "../../model/volume-pin.ts";
 
 export type WorldOf = (state: State) => World;
 
@@ -59,8 +61,7 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
     disconnectedId === undefined
       ? upgradeWaitReason(state, transfer)
       : `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer`;
-  if (reason !== undefined)
-    return isLocked === true && from !== undefined ? { kind: "unlock", reason } : { kind: "wait" };
+  if (reason !== undefined) return actionWithoutNode(transfer, reason);
   const deletions = volumeIds.flatMap(
     (id) => state.volumeDeletion.get(state.volume.get(id)?.name ?? "")?.targets ?? [],
   );
@@ -70,6 +71,12 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   if (isLocked !== true)
     return { kind: isTargetBusy || jobsDelayingTransfer(state, transfer).length > 0 ? "wait" : "copy" };
   return { kind: tasksUsingTransfer(state, transfer).length > 0 ? "wait" : "activate" };
+}
+
+/** An automatic move does not wait, so that its volumes can go to another node or fail over. */
+function actionWithoutNode({ from, isLocked, isAutomatic }: VolumeTransfer, reason: string): TransferAction {
+  if (isAutomatic === true) return { kind: "cancel", reason: `ended: ${reason}` };
+  return isLocked === true && from !== undefined ? { kind: "unlock", reason } : { kind: "wait" };
 }
 
 /**
@@ -189,12 +196,10 @@ export function completeTransfer(
     changeSet.addChanges(backupChangesAfterTransfer(state, transfer, behindBackupIds));
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
     const newId = idSourceFrom(id);
-    for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {
-      // The transfer's ID names the new generation.
-      const pin = pinOf(state, volume.id);
-      const next = makeCurrent(pin, [to], { kind: from === undefined ? "imported" : "moved", generation: id });
-      const staysEmpty = transfer.replacesWithEmptyVolume && pin.wasResetToEmpty;
-      changeSet.addChange(putPin(staysEmpty ? { ...next, wasResetToEmpty: true } : next));
+    const volumes = volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? []);
+    if (from !== undefined) keepCompleted(state, changeSet, volumes);
+    for (const volume of volumes) {
+      changeSet.addChange(putPin(pinAfter(state, volume, transfer)));
       if (transfer.undoFromVolume !== undefined) finishUndoingReplacement(state, changeSet, volume, transfer);
       const name = previousDataNames.get(volume.id);
       if (name !== undefined && !volumeExists(state, name))
@@ -208,6 +213,17 @@ export function completeTransfer(
     }
     return changeSet.finish(undefined);
   };
+}
+
+/** The transfer's ID names the new generation. */
+function pinAfter(state: State, { id, edits }: Volume, transfer: VolumeTransfer): VolumePin {
+  const { id: generation, from, to, isAutomatic, replacesWithEmptyVolume } = transfer;
+  const pin = pinOf(state, id);
+  const switched = makeCurrent(pin, [to], { kind: from === undefined ? "imported" : "moved", generation, isAutomatic });
+  // Imported or written files may equal an earlier edit. The next start must not take them for that, and replace them.
+  const isData = from === undefined ? edits !== undefined : copyOn(pin, from, "current")?.content === "written";
+  const next = isData ? observe(switched, { kind: "content", nodeId: to, content: "written" }) : switched;
+  return replacesWithEmptyVolume && pin.wasResetToEmpty ? { ...next, wasResetToEmpty: true } : next;
 }
 
 /** Says where the data from before a transfer stays. `keptAs` has what the target node had under the volume's name. */

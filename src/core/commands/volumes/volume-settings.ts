@@ -10,6 +10,7 @@ import type { State } from "../../model/world.ts";
 import type { Unindexed } from "../change-set.ts";
 import { servicesMounting, stacksMounting } from "../../facts/volume-users.ts";
 import type { BackupHooks } from "../../protocol/backup-calls.ts";
+import { allSentFilesOf } from "../../model/sent-files.ts";
 
 type Settings = {
   readonly labels: VolumeSpec["labels"];
@@ -57,7 +58,10 @@ export function settingsOwnerOf(state: State, volume: Volume): string | undefine
 export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
   const { id, index: _index, createdAtMs, configuredByStack, expiresAtMs, checksDriver, ...existingSpec } = existing;
   // Keep an existing folder volume's specification, unless the volume has got new files.
-  const isFolder = existing.folder !== undefined && spec.folder !== undefined && spec.folder.digest === undefined;
+  const isFolder =
+    existing.folder !== undefined &&
+    spec.folder !== undefined &&
+    (spec.folder.digest === undefined || spec.folder.isEdit === true);
   const isDeclaredExternal = spec.external && !existing.external && existing.stack === stack;
   const lifetime = isDeclaredExternal ? { isDeclaredExternal } : optionalField("expiresAtMs", expiresAtMs);
   const { predatesPreview, hasCommandsFromConfinedToken, editedAtMs } = existing;
@@ -117,7 +121,9 @@ export function describeSettingsChange(before: Unindexed<"volume">, after: Unind
       ? undefined
       : `it is ${after.isDeclaredExternal === true ? "external now" : "no longer external"}`,
     deepEqual(before.labels, after.labels) ? undefined : "its labels changed",
-    before.folder?.digest === after.folder?.digest ? undefined : `gets the edited files of '${after.folder?.path}'`,
+    deepEqual(allSentFilesOf(before), allSentFilesOf(after))
+      ? undefined
+      : `gets the edited files of '${after.folder?.path}'`,
     describeBackupChange(before, after),
     deepEqual(before.copy, after.copy) ? undefined : `its second copy ${after.copy === undefined ? "ends" : "changed"}`,
   ];

@@ -44,6 +44,7 @@ import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { earlierDataNodesOf, keptDataOf } from "../../facts/removed-volumes.ts";
 import { cancelDeletionOn } from "./delayed-deletions.ts";
+import { hasSentFiles } from "../../facts/sent-files.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
@@ -267,7 +268,9 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
       });
     changeSet.addChanges(cancellations);
     const consequence =
-      node === undefined ? "its services start with an empty volume" : `it is used on ${node.name} from now on`;
+      node === undefined
+        ? `its services start with ${hasSentFiles(volume) ? "the deployed files" : "an empty volume"}`
+        : `it is used on ${node.name} from now on`;
     const message = `data of volume ${volume.name} given up: ${consequence}${cancellations.length === 0 ? "" : "; the deletion there is cancelled"}`;
     changeSet.addEvent(eventOf("volume.forgotten", volume, message));
     return changeSet.finish(volume);

@@ -22,12 +22,13 @@ import {
   parseBackupSummary,
 } from "../../../../src/core/protocol/restic-output.ts";
 import { flushArgv, timeBeforeFlush } from "../flush.ts";
-import { dataPathOf, pathsOutsideVolume } from "../transfer/volume-access.ts";
+import { dataPathOf } from "../transfer/volume-access.ts";
 import { withHooks } from "./hooks.ts";
 import { recordLastBackup, recordSnapshotId } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
 import { fullPath, ignoreMissingFile, walk } from "./walk.ts";
+import { findPathsOutsideVolume } from "../outside-paths.ts";
 
 const EXIT_INCOMPLETE = 3;
 /** Limits how many errors are kept in memory. Any further errors count as unreadable files. */
@@ -41,7 +42,7 @@ export async function backUp(
   const path = await dataPathOf(host, volume);
   await checkNotLink(volume, path);
   await setAsideOutdatedSqliteCopies(path);
-  const outsidePaths = await pathsOutsideVolume(host, volume);
+  const outsidePaths = await findPathsOutsideVolume(host.volumes, volume);
   let flushedAtMs = Infinity;
   const flushAndCreateSnapshot = async (isBeforeSkipped = false): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));

@@ -82,7 +82,10 @@ export class VolumeStore {
       const isTemporary = isImageVolumeName(name) || parseStagingName(name) !== undefined;
       const isLegacyData = history === undefined && !isUnmarked && !isTemporary;
       const lastBackup = parseLastBackup(await this.#input.disk.readFile(volume, LAST_BACKUP_FILE));
-      const outsidePaths = hasImageVolumes && history?.role === "primary" ? await this.#outsidePathsOf(name) : [];
+      const outsidePaths =
+        hasImageVolumes && history?.role === "primary"
+          ? await findPathsOutsideVolume(this.#input.volumes, name, this.#files)
+          : [];
       result.push({
         name,
         labels,
@@ -309,11 +312,6 @@ export class VolumeStore {
 
   async #lastChangeMs(volume: EngineVolume, { folder }: VolumeData): Promise<number> {
     return Math.max(folder.modifiedAtMs, await this.#input.disk.lastChangeMs(volume));
-  }
-
-  #outsidePathsOf(name: string): Promise<readonly string[]> {
-    const { volumes, disk } = this.#input;
-    return findPathsOutsideVolume(volumes, name, async (volume) => (await disk.statData(volume))?.isEmpty !== false);
   }
 
   /** Returns the names of the running containers that use the volume. */

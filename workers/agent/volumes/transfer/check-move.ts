@@ -13,11 +13,12 @@ import { hasValidHistoryFile } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { checkSpace, dataPathOf, FREE_SPACE_HINT, pathsOutsideVolume } from "./volume-access.ts";
+import { checkSpace, dataPathOf, FREE_SPACE_HINT } from "./volume-access.ts";
+import { findPathsOutsideVolume } from "../outside-paths.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {
   await checkNoUnmanagedContainers(context.volumes, volume);
-  const outsidePaths = await pathsOutsideVolume(context, volume);
+  const outsidePaths = await findPathsOutsideVolume(context.volumes, volume);
   if (outsidePaths.length > 0)
     throw new DavitError("conflict", `${describeOutsidePaths(outsidePaths)}, so they would stay behind`, {
       hint: OUTSIDE_PATHS_ADVICE,

@@ -4,7 +4,13 @@ import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { open, readlink } from "node:fs/promises";
 import { MAX_STORED_FOLDER_BYTES } from "../../../../src/core/model/stored-folder.ts";
-import { DIRECTORY, fileContent, linkContent, MAX_LISTING_BYTES } from "../../../../src/core/volumes/folder-changes.ts";
+import {
+  DIRECTORY,
+  fileContent,
+  linkContent,
+  MAX_LISTING_BYTES,
+  type ListedFile,
+} from "../../../../src/core/volumes/folder-changes.ts";
 import { ignoreMissingFile, walk, type WalkedEntry } from "../backup/walk.ts";
 import type { VolumeOperation } from "../operation.ts";
 import { dataPathOf } from "./volume-access.ts";
@@ -12,22 +18,36 @@ import { dataPathOf } from "./volume-access.ts";
 /** Equal to no local file. A volume with more than a deployment can send has been written to anyway. */
 const UNREAD = "unread";
 
+export type FolderFile = ListedFile & Pick<WalkedEntry, "stats">;
+
 export const listFiles: VolumeOperation<"listFiles"> = async (context, { volume }) => {
-  let [readBytes, listedBytes] = [0, 0];
-  for await (const entry of walk(await dataPathOf(context, volume))) {
+  for await (const file of listFolder(await dataPathOf(context, volume))) {
     context.signal.throwIfAborted();
-    const isLast = listedBytes > MAX_LISTING_BYTES;
-    const sizeBytes = entry.stats.isFile() ? entry.stats.size : 0;
-    const mayRead = !isLast && readBytes + sizeBytes <= MAX_STORED_FOLDER_BYTES;
-    if (mayRead) readBytes += sizeBytes;
-    const content = (mayRead ? await ignoreMissingFile(contentOf(entry)) : undefined) ?? UNREAD;
-    const line = Buffer.from(`${JSON.stringify({ path: Buffer.from(entry.path, "latin1").toString(), content })}\n`);
-    listedBytes += line.length;
-    await context.output(line);
-    if (isLast) break;
+    await context.output(lineOf(file));
   }
   return null;
 };
+
+/** Yields each folder before its content. */
+export async function* listFolder(root: string): AsyncGenerator<FolderFile> {
+  let [readBytes, listedBytes] = [0, 0];
+  for await (const entry of walk(root)) {
+    const { stats } = entry;
+    const isLast = listedBytes > MAX_LISTING_BYTES;
+    const sizeBytes = stats.isFile() ? stats.size : 0;
+    const mayRead = !isLast && readBytes + sizeBytes <= MAX_STORED_FOLDER_BYTES;
+    if (mayRead) readBytes += sizeBytes;
+    const content = (mayRead ? await ignoreMissingFile(contentOf(entry)) : undefined) ?? UNREAD;
+    const file = { path: Buffer.from(entry.path, "latin1").toString(), content, stats };
+    listedBytes += lineOf(file).length;
+    yield file;
+    if (isLast) break;
+  }
+}
+
+function lineOf({ path, content }: ListedFile): Buffer {
+  return Buffer.from(`${JSON.stringify({ path, content })}\n`);
+}
 
 async function contentOf({ location, stats }: WalkedEntry): Promise<string> {
   const hash = createHash("sha256");

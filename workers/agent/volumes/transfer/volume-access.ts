@@ -3,9 +3,7 @@
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { formatBytes } from "../../../../src/core/model/format-bytes.ts";
-import { isEmptyFolder } from "../../state/disk.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
-import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { availableSpace } from "../space.ts";
 import { isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
 
@@ -27,10 +25,6 @@ export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string)
 }
 
 /** Returns the paths whose files a copy or a backup of the volume would lack. */
-export function pathsOutsideVolume({ volumes }: VolumeOperationDeps, name: string): Promise<readonly string[]> {
-  return findPathsOutsideVolume(volumes, name, ({ path }) => isEmptyFolder(path).catch(() => true));
-}
-
 export function noSpaceError(reason: string, hint = FREE_SPACE_HINT): DavitError {
   return new DavitError("conflict", `not enough disk space: ${reason}`, { kind: "no_space", hint });
 }

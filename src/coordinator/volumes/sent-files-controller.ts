@@ -1,0 +1,70 @@
+// Asks the nodes whether tasks have written to the volumes of `./file` and `./folder` mounts. A volume without writes is
+// configuration, which follows its services to other nodes.
+
+import type { CommandContext } from "../../core/commands/command.ts";
+import { type FileCheck, fileChecksOf, recordFileCheck } from "../../core/commands/volumes/file-checks.ts";
+import { allSentFilesOf } from "../../core/model/sent-files.ts";
+import { pollIntervalMsOf } from "../../core/facts/sites.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { VolumeStoreClient } from "./volume-store-client.ts";
+import { knownFilesOf } from "../../core/facts/sent-files.ts";
+import { withFirstDigest } from "../../core/volumes/first-digest.ts";
+
+/** A first write that is younger than this when its node is lost stays there as old data. */
+const CHECK_INTERVAL_MS = 5_000;
+/** Each check reads the attributes of up to 20,000 files. */
+const LARGE_FOLDER_INTERVAL_MS = 30_000;
+const TICK_MS = 1_000;
+
+export type SentFilesControllerInput = {
+  readonly store: Pick<VolumeStoreClient, "checkFiles">;
+  readonly commandContext: () => CommandContext;
+};
+
+export class SentFilesController extends Controller {
+  readonly #input: SentFilesControllerInput;
+  /** By the key of the check. */
+  readonly #checkedAtBootMs = new Map<string, number>();
+
+  constructor(context: ControllerContext, input: SentFilesControllerInput) {
+    super(context, { name: "sent-files", wakeOn: "any change" });
+    this.#input = input;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue, clock, worldOf } = this.context;
+    const checks = new Map(fileChecksOf(queue.state).map((check) => [check.key, check]));
+    for (const key of this.#checkedAtBootMs.keys()) if (!checks.has(key)) this.#checkedAtBootMs.delete(key);
+    if (checks.size === 0) return undefined;
+    const { presence } = worldOf(queue.state);
+    for (const [key, check] of checks) {
+      const node = queue.state.node.get(check.nodeId);
+      if (node === undefined || presence.get(node.id) !== "ready") continue;
+      const isLarge = allSentFilesOf(check.volume).at(-1)?.image !== undefined;
+      const intervalMs = pollIntervalMsOf(node, isLarge ? LARGE_FOLDER_INTERVAL_MS : CHECK_INTERVAL_MS);
+      if (clock.bootMs() - (this.#checkedAtBootMs.get(key) ?? -Infinity) >= intervalMs)
+        this.jobs.run(key, () => this.#check(node, check));
+    }
+    return TICK_MS;
+  }
+
+  async #check(node: Node, { volume, key, role, content: before }: FileCheck): Promise<Retry | undefined> {
+    const { queue, clock, log } = this.context;
+    const { store, commandContext } = this.#input;
+    try {
+      const known = knownFilesOf(queue.state, withFirstDigest(queue.state, volume, commandContext().hashBytes));
+      const { content } = await store.checkFiles(node, { volume: volume.name, known });
+      if (role === "inactive" || content !== before)
+        await queue.commit((state) => recordFileCheck(key, content)(state, commandContext()));
+      this.#checkedAtBootMs.set(key, clock.bootMs());
+      return undefined;
+    } catch (error) {
+      const reason = reasonOf(error);
+      log.warn("cannot check a volume for writes", { volume: volume.name, node: node.name, reason });
+      return { reason };
+    }
+  }
+}

@@ -1,0 +1,71 @@
+// Decides which copies of a `./file` or `./folder` their nodes must check for writes, and records the answers. The
+// first write makes the current copy data. A copy that davit has left behind is old data only if it has writes. Pure.
+
+import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
+import { copiesWith, isDataMissing, pinOf } from "../../facts/copies.ts";
+import { nodeName } from "../../facts/nodes.ts";
+import { hasSentFiles } from "../../facts/sent-files.ts";
+import { hasTerminated } from "../../facts/tasks.ts";
+import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { transferOf } from "../../facts/volume-transfers.ts";
+import { nodeSupports } from "../../model/features.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Volume } from "../../model/records.ts";
+import type { CopyContent } from "../../model/sent-files.ts";
+import type { State } from "../../model/world.ts";
+import { putPin } from "../../volumes/copy-list.ts";
+import { observe } from "../../volumes/observe.ts";
+import { type Command, eventOf, outcomeOf, unchanged } from "../command.ts";
+import { removeStaleData } from "./volumes.ts";
+
+export type FileCheck = {
+  readonly volume: Volume;
+  readonly nodeId: NodeId;
+  readonly role: "current" | "inactive";
+  readonly content: CopyContent | undefined;
+  /** An answer counts only while this stays. It changes when the volume gets other files or other data. */
+  readonly key: string;
+};
+
+export function fileChecksOf(state: State): readonly FileCheck[] {
+  return [...state.volume.values()].filter(hasSentFiles).flatMap((volume) => {
+    const pin = pinOf(state, volume.id);
+    if ((transferOf(state, volume.id) ?? volumeBlockReason(state, volume)) !== undefined || isDataMissing(pin))
+      return [];
+    return copiesWith(pin, "current", "inactive")
+      .filter((copy) =>
+        copy.role === "current"
+          ? copy.presence === "present" && copy.content !== "written"
+          : copy.content === "sent" && !isInUse(state, volume, copy.nodeId),
+      )
+      .filter(({ nodeId }) => nodeSupports(state, nodeId, "sentFiles"))
+      .map(({ nodeId, role, content }) => {
+        const key = [volume.id, volume.index, nodeId, role, pin.lineage?.generation].join(" ");
+        return { volume, nodeId, role, content, key };
+      });
+  });
+}
+
+function isInUse(state: State, { id, name }: Volume, nodeId: NodeId): boolean {
+  return (
+    volumeReplicaOf(state, id)?.nodeId === nodeId ||
+    state.task
+      .values()
+      .filter((task) => task.nodeId === nodeId && task.volumes.includes(name))
+      .some((task) => task.desired === "running" || !hasTerminated(state.taskStatus.get(task.id)))
+  );
+}
+
+export function recordFileCheck(key: string, content: CopyContent | undefined): Command<unknown> {
+  return (state, context) => {
+    const check = fileChecksOf(state).find((one) => one.key === key);
+    if (check === undefined) return unchanged(undefined);
+    const { volume, nodeId, role } = check;
+    if (role === "inactive" && content === "sent")
+      return { ...removeStaleData(volume.id, nodeId)(state, context), events: [] };
+    const pin = observe(pinOf(state, volume.id), { kind: "content", nodeId, content });
+    const message = `a task has written to '${volume.folder?.path}', so volume ${volume.name} is data from now on, and its services wait for ${nodeName(state, nodeId)}`;
+    const isFirstWrite = role === "current" && content === "written" && check.content === "sent";
+    return outcomeOf(undefined, [putPin(pin)], isFirstWrite ? [eventOf("volume.written", volume, message)] : []);
+  };
+}

@@ -1,0 +1,84 @@
+// Records the edited files of a writable `./file` or `./folder`, and names them in the mounts of the deployed services.
+// That makes a new version of each, whose tasks put the files in place when they start. Pure.
+
+import { specOf } from "../../facts/current-version.ts";
+import { currentEditOf, editIdOf, editOf } from "../../facts/sent-files.ts";
+import { optionalField } from "../../model/optional-field.ts";
+import type { Volume, Service } from "../../model/records.ts";
+import type { VolumeEdit } from "../../model/sent-files.ts";
+import { type ServiceSpec, type VolumeSpec, isJobMode } from "../../model/service-spec.ts";
+import { withSetFields } from "../../model/set-fields.ts";
+import { type State, volumeByName, versionKey } from "../../model/world.ts";
+import { isCompleted } from "../../facts/tasks.ts";
+import { servicesMounting } from "../../facts/volume-users.ts";
+
+/** A volume whose tasks have not started for more deployments than this has unknown files, which count as data. */
+const MAX_FORMER_EDITS = 50;
+
+/** Returns the edit that a deployment brings. The same files twice in a row are the same edit. */
+function newEditOf({ edits = [], index }: Volume, { folder }: VolumeSpec): VolumeEdit | undefined {
+  if (folder?.isEdit !== true || folder.digest === undefined) return undefined;
+  const { parts, image, digest } = folder;
+  const last = edits.at(-1);
+  return withSetFields<VolumeEdit>({
+    id: last?.digest === digest ? last.id : `${index}-${digest.slice(0, 8)}`,
+    parts,
+    image,
+    digest,
+  });
+}
+
+/** Returns undefined if the deployment brings no edit. */
+export function editsAfter(state: State, volume: Volume, spec: VolumeSpec): readonly VolumeEdit[] | undefined {
+  const edit = newEditOf(volume, spec);
+  if (edit === undefined) return undefined;
+  const usedIds = new Set(state.serviceVersion.values().map(({ spec: { template } }) => editIdOf(template, volume)));
+  const earlier = (volume.edits ?? []).filter(({ id }) => id !== edit.id);
+  const forgotten = earlier.filter(({ id }) => !usedIds.has(id)).slice(0, -MAX_FORMER_EDITS);
+  const kept = earlier.filter((one) => !forgotten.includes(one));
+  return [...kept.map((one) => (usedIds.has(one.id) ? one : { id: one.id, digest: one.digest })), edit];
+}
+
+/** Gives each mount of the service the edit that `volumes` bring, or else its volume's current one. */
+export function withEditsInMounts(state: State, spec: ServiceSpec, volumes: readonly VolumeSpec[]): ServiceSpec {
+  const { template } = spec;
+  const mounts = template.container.mounts.map((mount) => {
+    if (mount.kind !== "volume") return mount;
+    const volume = volumeByName(state, mount.volume);
+    const isOwnFolder = volume?.folder !== undefined && volume.stack === spec.stack;
+    const { edit: _given, ...rest } = mount;
+    return { ...rest, ...optionalField("edit", isOwnFolder ? editIdFor(state, spec, volume, volumes) : undefined) };
+  });
+  return { ...spec, template: { ...template, container: { ...template.container, mounts } } };
+}
+
+function editIdFor(
+  state: State,
+  { name }: ServiceSpec,
+  volume: Volume,
+  specs: readonly VolumeSpec[],
+): string | undefined {
+  const spec = specs.find((one) => one.name === volume.name);
+  const edit = (spec && newEditOf(volume, spec)) ?? currentEditOf(state, volume);
+  const service = state.service.values().find((one) => one.name === name);
+  const template = service && specOf(state, service).template;
+  // The ID of an edit that the volume no longer has means its first files. It stays, so that no task is replaced.
+  return template !== undefined && editOf(template, volume) === edit ? editIdOf(template, volume) : edit?.id;
+}
+
+/**
+ * Whether a rollback must restart tasks that it could keep. Another service, such as a migration, may have put the edited
+ * files in place, and only a start brings the earlier ones back.
+ */
+export function needsRestartForFiles(state: State, service: Service, version: number): boolean {
+  const [current, target] = [specOf(state, service), state.serviceVersion.get(versionKey(service.id, version))?.spec];
+  if (target === undefined || isJobMode(service.mode)) return false;
+  const hasOtherFiles = (volume: Volume): boolean =>
+    editOf(current.template, volume) !== editOf(target.template, volume);
+  const isShared = (volume: Volume): boolean => servicesMounting(state, volume).length > 1;
+  if (!state.volume.values().some((volume) => hasOtherFiles(volume) && isShared(volume))) return false;
+  const tasks = [...state.task.values()].filter(
+    ({ serviceId, desired }) => serviceId === service.id && desired === "running",
+  );
+  return tasks.length > 0 && tasks.every((task) => task.specVersion === version && !isCompleted(state, task));
+}

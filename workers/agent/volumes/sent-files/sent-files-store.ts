@@ -1,0 +1,59 @@
+// Tells whether a task has written to the volume of a `./file` or `./folder`, and gives one that has only sent files those
+// of the task that starts. The node decides that just before the start, so it also sees what a task wrote as it stopped.
+
+import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
+import { QueuesByKey } from "../../../../src/core/model/queues-by-key.ts";
+import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import type { CheckFilesRequest, CheckFilesResponse } from "../../../../src/core/protocol/volume-store-calls.ts";
+import type { Clock } from "../../../../src/ports/clock.ts";
+import { type EngineVolumes, isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
+
+/** Writes the files that the assignment names to an empty directory. */
+export type WriteFiles = (volume: VolumeAssignment, path: string) => Promise<void>;
+
+export class SentFilesStore {
+  readonly #volumes: Pick<EngineVolumes, "inspect">;
+  readonly #clock: Pick<Clock, "nowMs">;
+  readonly #queues = new QueuesByKey(() => new SerialQueue());
+  /** The fingerprint that each volume had when it last had sent files. While that stays, no file is read again. */
+  readonly #fingerprints = new Map<string, string>();
+
+  constructor(volumes: Pick<EngineVolumes, "inspect">, clock: Pick<Clock, "nowMs">) {
+    this.#volumes = volumes;
+    this.#clock = clock;
+  }
+
+  check({ volume, known }: CheckFilesRequest): Promise<CheckFilesResponse> {
+    return this.#queues.run(volume, async () => {
+      const lastFingerprint = this.#fingerprints.get(volume);
+      this.#fingerprints.delete(volume);
+      const path = await this.#pathOf(volume);
+      if (path === undefined) return {};
+      // Loaded on demand, so that an idle agent stays small.
+      const { fingerprintOf, readContent } = await import("./read-volume.ts");
+      const fingerprint = await fingerprintOf(path, known, this.#clock.nowMs());
+      const isUnchanged = fingerprint !== undefined && fingerprint === lastFingerprint;
+      const content = isUnchanged ? "sent" : await readContent(path, known);
+      if (content === "sent" && fingerprint !== undefined) this.#fingerprints.set(volume, fingerprint);
+      return content === undefined ? {} : { content };
+    });
+  }
+
+  /** Call it before a task's container starts. */
+  async putInPlace(volumes: readonly VolumeAssignment[], writeFiles: WriteFiles): Promise<void> {
+    for (const volume of volumes) {
+      const { name, wantedFiles } = volume;
+      if (wantedFiles === undefined) continue;
+      await this.#queues.run(name, async () => {
+        const path = await this.#pathOf(name);
+        const { replaceSentFiles } = await import("./replace-files.ts");
+        if (path !== undefined) await replaceSentFiles(path, wantedFiles, (staging) => writeFiles(volume, staging));
+      });
+    }
+  }
+
+  async #pathOf(name: string): Promise<string | undefined> {
+    const volume = await this.#volumes.inspect(name);
+    return volume !== undefined && isInDockerFolder(volume) ? volume.path : undefined;
+  }
+}
