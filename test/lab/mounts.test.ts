@@ -71,7 +71,7 @@ test.each(["n1", "n2"])(
     const refused = await deploy();
     expect(refused).toContain("These files differ: index\n");
     expect(await read()).toBe("212");
-    for (const [command] of refused.matchAll(/tar -c .*/g)) await paste(command);
+    for (const [command] of refused.matchAll(/(?<=with yours: ).*/g)) await paste(command);
     expect(await read()).toBe("332");
     expect(await inside(app, "ls", "/src")).toContain("installed");
     expect(await deploy()).not.toContain("differ");
