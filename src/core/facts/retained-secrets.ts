@@ -11,6 +11,10 @@ export function retainedSecretsOf(state: State): readonly Secret[] {
   const names = new Set(state.secret.values().map(({ name }) => name));
   const uses = state.serviceVersion
     .values()
+    // The versions of a removed service, and of `davit run`, end with their tasks.
+    .filter(
+      ({ serviceId }) => state.service.has(serviceId) && state.service.get(serviceId)?.oneOffSourceId === undefined,
+    )
     .flatMap(({ spec, createdAtMs }) =>
       secretUses(spec.template.container).map(({ secret, value = "" }) => ({
         secret,
