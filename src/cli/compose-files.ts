@@ -286,8 +286,7 @@ export async function loadWithBundles(
   });
   if (functions.size === 0) return loadResult;
   const { prepareFunction } = await import("./function/built/prepare.ts");
-  const forms = await findForms?.();
-  const load = async (wholeKeys: readonly string[]): Promise<LoadResult> => {
+  const load = async (wholeKeys: readonly string[], forms?: DeployedForms): Promise<LoadResult> => {
     const byService = new Map<string, BundleResult | undefined>();
     for (const [key, [path, ownStart, hasData]] of functions) {
       const start = wholeKeys.includes(key) ? START_AUTO : ownStart;
@@ -302,8 +301,14 @@ export async function loadWithBundles(
   const undecidedKeys = [...functions]
     .filter(([, [path, start]]) => start === undefined && existsSync(join(path, "package.json")))
     .map(([key]) => key);
-  if (findForms === undefined || undecidedKeys.length === 0) return await load([]);
-  return await loadInDeployedForms(undecidedKeys, forms, load);
+  if (findForms === undefined) return await load([]);
+  const [found] = await Promise.allSettled([findForms()]);
+  if (found.status === "fulfilled")
+    return await loadInDeployedForms(undecidedKeys, found.value, (keys) => load(keys, found.value));
+  // Errors in the sources are reported also without a coordinator.
+  const result = undecidedKeys.length === 0 ? await load([]) : undefined;
+  if (result === undefined || result.problems.length === 0) throw found.reason;
+  return result;
 }
 
 export function formatProblemCount(problems: readonly unknown[]): string {
