@@ -74,6 +74,16 @@ test("a failing check restarts a container with data only after it has been heal
   expect(world.status(1)?.attempt).toBe(2);
 });
 
+test("a failing check restarts a container that has only configuration", async () => {
+  const mounts = [{ kind: "volume", volume: "conf", target: "/conf", readOnly: false }] as const;
+  const volume = { name: "conf", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
+  const volumes = [{ ...volume, isConfiguration: true }] as const;
+  const world = await started({ health: HEALTH, container: { ...taskAssignmentOf(1).container, mounts }, volumes });
+  world.probes.set(taskId(1), FAILING);
+  await world.clock.advance(120_000);
+  expect(world.status(1)?.attempt).toBe(2);
+});
+
 test("the minute for a required port begins when the program listens on any port", async () => {
   const world = await started({ watchedPorts: [80], requiredPorts: [80] });
   await world.clock.advance(200_000);

@@ -20,6 +20,7 @@ import { rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";
 import { byName } from "../../model/compare.ts";
+import { writtenFileWarnings } from "../volumes/volume-edits.ts";
 
 /** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */
 export function rollbackStack(name: string): Command<DeployResult> {
@@ -40,7 +41,10 @@ export function rollbackStack(name: string): Command<DeployResult> {
       if (target.version !== service.previousVersion)
         warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
-      warnings.push(...changedVolumeWarnings(current.spec, target.spec));
+      warnings.push(
+        ...changedVolumeWarnings(current.spec, target.spec),
+        ...writtenFileWarnings(state, current.spec, target.spec),
+      );
       checkNothingRemoved(state, service, target.version);
       const next = applyRollback(state, changeSet, service, target.version, context);
       reverted.push(next);

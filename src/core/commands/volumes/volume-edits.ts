@@ -11,6 +11,7 @@ import { withSetFields } from "../../model/set-fields.ts";
 import { type State, volumeByName, versionKey } from "../../model/world.ts";
 import { isCompleted } from "../../facts/tasks.ts";
 import { servicesMounting } from "../../facts/volume-users.ts";
+import { copiesWith, pinOf } from "../../facts/copies.ts";
 
 /** A volume whose tasks have not started for more deployments than this has unknown files, which count as data. */
 const MAX_FORMER_EDITS = 50;
@@ -73,12 +74,24 @@ function editIdFor(
 export function needsRestartForFiles(state: State, service: Service, version: number): boolean {
   const [current, target] = [specOf(state, service), state.serviceVersion.get(versionKey(service.id, version))?.spec];
   if (target === undefined || isJobMode(service.mode)) return false;
-  const hasOtherFiles = (volume: Volume): boolean =>
-    editOf(current.template, volume) !== editOf(target.template, volume);
-  const isShared = (volume: Volume): boolean => servicesMounting(state, volume).length > 1;
-  if (!state.volume.values().some((volume) => hasOtherFiles(volume) && isShared(volume))) return false;
+  if (!volumesWithOtherFiles(state, current, target).some((volume) => servicesMounting(state, volume).length > 1))
+    return false;
   const tasks = [...state.task.values()].filter(
     ({ serviceId, desired }) => serviceId === service.id && desired === "running",
   );
   return tasks.length > 0 && tasks.every((task) => task.specVersion === version && !isCompleted(state, task));
+}
+
+/** Names the files that a rollback cannot restore. */
+export function writtenFileWarnings(state: State, current: ServiceSpec, target: ServiceSpec): readonly string[] {
+  return volumesWithOtherFiles(state, current, target)
+    .filter(({ id }) => copiesWith(pinOf(state, id), "current").some(({ content }) => content === "written"))
+    .map(
+      ({ name, folder }) =>
+        `${current.name} keeps the present files of '${folder?.path}', because a task has written to ${name}. To overwrite a file, use davit cp`,
+    );
+}
+
+function volumesWithOtherFiles(state: State, { template }: ServiceSpec, other: ServiceSpec): readonly Volume[] {
+  return [...state.volume.values()].filter((volume) => editOf(template, volume) !== editOf(other.template, volume));
 }

@@ -12,6 +12,7 @@ import { applyChanges, volumeByName } from "../../../../src/core/model/world.ts"
 import { commandContext } from "../../../fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
 import { initialState } from "../../../fakes/world-model.ts";
+import { asId } from "../../../../src/core/model/ids.ts";
 
 /** The text is also the digest. */
 function stackWith(text: string, fields: object = { digest: text, isEdit: true }, names = ["web", "cron"]) {
@@ -40,7 +41,7 @@ function deployed() {
       ({ id, version }) =>
         `${version} ${filesForTask(state, volume(), { serviceId: id, specVersion: version })?.digest}`,
     );
-  return { run, volume, files };
+  return { state, run, volume, files };
 }
 
 test("an edit makes one version, which a deployment without changes keeps and a rollback undoes", () => {
@@ -71,4 +72,17 @@ test("the edits of a volume do not grow with the number of deployments", () => {
   for (let count = 0; count < 80; count++) run(deployStack(stackWith(`edit ${count}`)));
   expect(sentPartsOf(volume()).length).toBeLessThan(15);
   expect(volume().edits?.length).toBeLessThan(65);
+});
+
+test("a rollback says that it cannot restore files to which a task has written", () => {
+  const { state, run, volume } = deployed();
+  run(deployStack(stackWith("second")));
+  const warnings = () => rollbackStack("shop")(state, commandContext(9_000)).result.warnings;
+  expect(warnings()).toEqual([]);
+  const { id } = volume();
+  state.volumePin.set(id, {
+    id,
+    copies: [{ role: "current", nodeId: asId("n1"), presence: "present", content: "written" }],
+  });
+  expect(warnings().join()).toContain("shop_web keeps the present files of './conf'");
 });
