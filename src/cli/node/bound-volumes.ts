@@ -123,12 +123,26 @@ async function printTiedServices(context: CliContext, { name: node }: NodeView):
   );
 }
 
-/** Whether configuration is still following its services away from the node. */
-export async function isConfigurationLeaving(context: CliContext, { name }: NodeView): Promise<boolean> {
+/** Call it before a drain. The result tells whether configuration is still moving away, or its tasks are starting. */
+export async function watchConfiguration(context: CliContext, { name }: NodeView): Promise<() => Promise<boolean>> {
   const client = await context.client();
-  return (await client("GET /v1/volumes")).some(
-    ({ isConfiguration, transfer }) => isConfiguration === true && transfer?.from === name,
+  const names = (await client("GET /v1/volumes")).flatMap((volume) =>
+    volume.isConfiguration === true && volume.nodes.includes(name) ? volume.name : [],
   );
+  if (names.length === 0) return () => Promise.resolve(false);
+  const listUnready = async (): Promise<readonly string[]> =>
+    (await client("GET /v1/services"))
+      .filter(
+        ({ mode, healthy, completed = 0, desired }) => mode.kind === "replicated" && healthy + completed < desired,
+      )
+      .map((service) => service.name);
+  const unreadyBefore = await listUnready();
+  return async () => {
+    const volumes = (await client("GET /v1/volumes")).filter((volume) => names.includes(volume.name));
+    if (volumes.some(({ transfer }) => transfer?.from === name)) return true;
+    const moved = volumes.flatMap(({ nodes, services = [] }) => (nodes.includes(name) ? [] : services));
+    return (await listUnready()).some((service) => moved.includes(service) && !unreadyBefore.includes(service));
+  };
 }
 
 /** Returns the names of the services that folders of the node's host tie to it. */

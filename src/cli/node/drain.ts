@@ -21,7 +21,7 @@ import {
   formatBoundVolumes,
   namesOf,
   printAffectedData,
-  isConfigurationLeaving,
+  watchConfiguration,
 } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
@@ -62,10 +62,11 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
   if (flags.moveVolumes && !(await moveVolumes(this, ref, flags))) return;
   if (!(await confirmDrain(this, ref, flags))) return printInfo(this, "nothing was changed");
   const client = await this.client();
+  const isConfigurationMoving = await watchConfiguration(this, await client("GET /v1/nodes/{ref}", { ref }));
   const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
   const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
   if (flags.detach) printResult(this, `${node.name} is draining`);
-  else if (!(await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS))) return;
+  else if (!(await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS, isConfigurationMoving))) return;
   if (flags.moveVolumes) await requireNoRemainingData(this, node);
 }
 
@@ -137,7 +138,12 @@ async function confirmDrain(
  * Waits until all tasks have left the node, and prints the result. Returns false if the user stops waiting. Throws
  * `timeout`.
  */
-async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<boolean> {
+async function waitUntilDrained(
+  context: CliContext,
+  node: NodeView,
+  timeoutMs: number,
+  isConfigurationMoving: () => Promise<boolean>,
+): Promise<boolean> {
   const client = await context.client();
   const seenTaskNames = new Set<string>();
   const lastState = await waitForOperation(context, {
@@ -148,16 +154,11 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
       return {
         remaining,
         isDrained:
-          remaining.length === 0
-            ? !(await isConfigurationLeaving(context, node))
-            : await isBlockedByEngine(context, node, remaining),
+          remaining.length === 0 ? !(await isConfigurationMoving()) : await isBlockedByEngine(context, node, remaining),
       };
     },
     isDone: ({ isDrained }) => isDrained,
-    describe: ({ remaining }) =>
-      remaining.length === 0
-        ? `${node.name}: the files of its services move to other nodes`
-        : renderRemainingTasks(node.name, remaining),
+    describe: ({ remaining }) => renderRemainingTasks(node.name, remaining),
     timeoutMs,
     operation: "the drain",
     progressCommand: `davit ps --node ${node.name}`,
@@ -233,6 +234,7 @@ function reportUnschedulableTasks(context: CliContext, tasks: readonly TaskView[
 }
 
 function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[]): string {
+  if (remainingTasks.length === 0) return `${name}: its services are starting on other nodes with their files`;
   const names = remainingTasks.slice(0, MAX_LISTED_TASKS).map((task) => task.name);
   const ellipsis = remainingTasks.length > MAX_LISTED_TASKS ? ", …" : "";
   return `${name}: ${remainingTasks.length} ${remainingTasks.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
