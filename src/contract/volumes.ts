@@ -356,6 +356,8 @@ export const exportVolume = endpoint("GET /v1/volumes/{ref}/data", {
   sends: "tar",
 });
 
+const listedFilesSchema = z.array(z.object({ path: text, content: text }));
+
 export const listVolumeFiles = endpoint("GET /v1/volumes/{ref}/listing", {
   summary:
     "The digest of the local files that a deployment has last sent to a volume. With `node`, also the hashes of its present files",
@@ -365,9 +367,11 @@ export const listVolumeFiles = endpoint("GET /v1/volumes/{ref}/listing", {
     sentDigest: optional(text),
     /** Set if the volume's nodes are new enough for `folder.isEdit`. */
     takesEdits: optional(z.boolean()),
-    /** With that and `node`: whether a task has written to the volume. */
+    /** With that: whether a task has written to the volume. Without `node`, it is false if the last report said so. */
     hasWrites: optional(z.boolean()),
-    files: optional(z.array(z.object({ path: text, content: text }))),
+    files: optional(listedFilesSchema),
+    /** With `node`: the files that were last sent, unless the folder is large. */
+    sentFiles: optional(listedFilesSchema),
   }),
 });
 

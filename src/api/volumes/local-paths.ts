@@ -17,8 +17,8 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import { confinementOfScopes } from "../../auth/roles.ts";
 import { nodesWith, pinOf } from "../../core/facts/copies.ts";
-import { currentEditOf } from "../../core/facts/sent-files.ts";
-import { withFirstDigest } from "../../core/volumes/first-digest.ts";
+import { currentEditOf, isConfiguration } from "../../core/facts/sent-files.ts";
+import { withFirstDigest, listSentFiles } from "../../core/volumes/sent-listing.ts";
 
 const FIRST_DOCKER_WITH_SUBPATHS = 26;
 
@@ -54,14 +54,17 @@ export function localPathHandlers(
       requireStackAccess(deps, actor, "volume.export", volume.stack);
       const withDigest = backend.dryRun((state, { hashBytes }) => unchanged(withFirstDigest(state, volume, hashBytes)));
       const takesEdits = canTakeEdits(world.state, volume);
-      const sent = {
-        ...optionalField("sentDigest", (currentEditOf(world.state, volume) ?? withDigest.folder)?.digest),
-        takesEdits,
-      };
-      if (query.node === undefined) return sent;
+      const lastSent = currentEditOf(world.state, volume) ?? withDigest.folder;
+      const sent = { ...optionalField("sentDigest", lastSent?.digest), takesEdits };
+      if (query.node === undefined)
+        return { ...sent, ...(takesEdits && isConfiguration(world.state, volume) && { hasWrites: false }) };
+      const sentFiles = backend.dryRun((state, { hashBytes }) =>
+        unchanged(lastSent && listSentFiles(state, lastSent, hashBytes)),
+      );
       const { node } = resolveDataSource(world.state, { ref, node: query.node, worldOf: () => world });
       return await nodeStreamLimits.during(actor, node, async () => ({
         ...sent,
+        ...optionalField("sentFiles", sentFiles),
         files: await backend.listFiles(node.id, volume),
         ...(takesEdits && { hasWrites: await backend.hasWrites(node.id, withDigest) }),
       }));

@@ -11,7 +11,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 import { knownFilesOf } from "../../core/facts/sent-files.ts";
-import { withFirstDigest } from "../../core/volumes/first-digest.ts";
+import { withFirstDigest } from "../../core/volumes/sent-listing.ts";
 
 /** A first write that is younger than this when its node is lost stays there as old data. */
 const CHECK_INTERVAL_MS = 5_000;

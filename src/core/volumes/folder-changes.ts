@@ -60,16 +60,24 @@ export type FolderComparison = {
   readonly local: readonly ListedFile[];
   readonly stored: readonly ListedFile[];
   readonly sentDigest: string | undefined;
+  /** The files that were last sent, if they are known. */
+  readonly sent?: readonly ListedFile[] | undefined;
   /** The paths in the volume at which an empty file or directory is created for another mount. */
   readonly mountPoints: readonly string[];
 };
 
 export type FolderVerdict =
   | { readonly kind: "same" | "replace" }
-  /** `paths` are the local files that the volume lacks, or has with another content. */
-  | { readonly kind: "written"; readonly paths: readonly string[] };
+  /**
+   * `paths` are the user's changed files that the volume lacks, or has with another content. At the `riskyPaths` among
+   * them, the volume may have a task's writes.
+   */
+  | { readonly kind: "written"; readonly paths: readonly string[]; readonly riskyPaths: readonly string[] };
 
-export function compareFolder({ local, stored, sentDigest, mountPoints }: FolderComparison, hash: Hash): FolderVerdict {
+export function compareFolder(
+  { local, stored, sentDigest, sent = [], mountPoints }: FolderComparison,
+  hash: Hash,
+): FolderVerdict {
   const localPaths = new Set(local.map(({ path }) => path));
   const emptyHash = hash(new Uint8Array());
   const added = stored.filter(({ path }) => !localPaths.has(path));
@@ -84,7 +92,18 @@ export function compareFolder({ local, stored, sentDigest, mountPoints }: Folder
     ({ path, content }) => content === DIRECTORY && !parents.has(`${path}/`) && !mountPoints.includes(path),
   );
   if (digest === sentDigest && !hasNewDirectory) return { kind: "replace" };
-  const contents = new Map(stored.map(({ path, content }) => [path, content]));
-  const differing = local.filter(({ path, content }) => content !== DIRECTORY && contents.get(path) !== content);
-  return { kind: "written", paths: differing.map(({ path }) => path).sort() };
+  const [now, before] = [contentsByPath(stored), contentsByPath(sent)];
+  const paths = local
+    .filter(({ path, content }) => ![DIRECTORY, now.get(path), before.get(path)].includes(content))
+    .map(({ path }) => path)
+    .sort();
+  return {
+    kind: "written",
+    paths,
+    riskyPaths: paths.filter((path) => now.has(path) && now.get(path) !== before.get(path)),
+  };
+}
+
+function contentsByPath(files: readonly ListedFile[]): ReadonlyMap<string, string> {
+  return new Map(files.map(({ path, content }) => [path, content]));
 }

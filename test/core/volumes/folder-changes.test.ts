@@ -13,7 +13,7 @@ function listed(files: Readonly<Record<string, string>>) {
 }
 
 const SENT = { index: "1", old: "/", "old/page": "1" };
-const WRITTEN = { kind: "written", paths: ["index"] };
+const WRITTEN = { kind: "written", paths: ["index"], riskyPaths: ["index"] };
 
 test.each([
   ["is replaced if it is as it was sent", SENT, { kind: "replace" }],
@@ -28,4 +28,17 @@ test.each([
   const sentDigest = digestOfFiles(listed(SENT), hashBytes);
   const input = { local: listed({ index: "2" }), stored: listed(stored), sentDigest, mountPoints: ["env", "cache"] };
   expect(compareFolder(input, hashBytes)).toEqual(verdict);
+});
+
+test("a file that only a task has changed is not named, and one that both have changed is named as a risk", () => {
+  const sent = listed({ log: "1", script: "1", db: "1" });
+  const [local, stored] = [
+    listed({ log: "1", script: "2", db: "2", page: "2" }),
+    listed({ log: "3", script: "1", db: "3" }),
+  ];
+  expect(compareFolder({ local, stored, sent, sentDigest: undefined, mountPoints: [] }, hashBytes)).toEqual({
+    kind: "written",
+    paths: ["db", "page", "script"],
+    riskyPaths: ["db"],
+  });
 });

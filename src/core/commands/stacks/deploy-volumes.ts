@@ -27,7 +27,7 @@ import { copiesWith, pinOf } from "../../facts/copies.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { takeOverImageVolume } from "../volumes/host-data.ts";
-import { withFirstDigest } from "../../volumes/first-digest.ts";
+import { withFirstDigest } from "../../volumes/sent-listing.ts";
 
 /**
  * Creates or updates a volume. If no stack owns the volume, `configuredByStack` is the stack that manages its settings for

@@ -1,0 +1,24 @@
+// Reads the files that were sent for a volume from the configs that hold them. Pure.
+
+import { decodeFolder } from "../model/folder-contents.ts";
+import type { Volume } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import { digestOfFiles, type Hash, listEntries, type ListedFile } from "./folder-changes.ts";
+import type { SentFiles } from "../model/sent-files.ts";
+import { areStored } from "../facts/sent-files.ts";
+
+/** Returns undefined for a large folder, whose files the state does not have. */
+export function listSentFiles(state: State, files: SentFiles, hash: Hash): readonly ListedFile[] | undefined {
+  if (files.parts === undefined) return [];
+  if (files.image !== undefined || !areStored(state, files)) return undefined;
+  const parts = files.parts.map((id) => Buffer.from(state.configFile.get(id)?.data ?? "", "base64"));
+  return listEntries(parts.length === 0 ? [] : decodeFolder(Buffer.concat(parts)), hash);
+}
+
+/** davit 0.3.0 recorded no digest, but the files themselves. */
+export function withFirstDigest(state: State, volume: Volume, hash: Hash): Volume {
+  const { folder } = volume;
+  if (folder === undefined || folder.digest !== undefined) return volume;
+  const files = listSentFiles(state, folder, hash);
+  return files === undefined ? volume : { ...volume, folder: { ...folder, digest: digestOfFiles(files, hash) } };
+}
