@@ -1,7 +1,14 @@
 // Builds the hint for a task that cannot run because its volume's data is unavailable. The task cannot move to another
 // node, so the usual hints about placement and lost nodes would mislead. Pure.
 
-import { folderTiesOf, nodeOfPin, type TiedTask, unpinnedLine } from "../core/facts/host-folders.ts";
+import {
+  folderTiesOf,
+  nodeOfPin,
+  type TiedTask,
+  unpinnedLine,
+  type FolderTie,
+  folderPinsOf,
+} from "../core/facts/host-folders.ts";
 import { volumeNames } from "../core/facts/per-replica-volumes.ts";
 import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "../core/facts/copies.ts";
 import { engineDownCondition, nodeName } from "../core/facts/nodes.ts";
@@ -17,9 +24,11 @@ import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 import { earlierDataNodesOf } from "../core/facts/removed-volumes.ts";
 import { targetNodeProblem } from "../core/place/volume-move.ts";
-import { leavingAdvice } from "../core/facts/task-data.ts";
+import { leavingAdvice, dataOf, placeOf } from "../core/facts/task-data.ts";
 import { imageVolumePinsOf } from "../core/facts/image-volumes.ts";
 import type { FolderPin } from "../core/model/volume-pin.ts";
+import { isConfiguration } from "../core/facts/sent-files.ts";
+import { servicesMounting } from "../core/facts/volume-users.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
 export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Task | undefined): string | undefined {
@@ -33,7 +42,10 @@ export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Tas
 }
 
 export function unavailableFolderHint(world: World, task: TiedTask): string | undefined {
-  const ties = unavailableFolders(world, folderTiesOf(world.state, task));
+  return hintForTies(world, unavailableFolders(world, folderTiesOf(world.state, task)));
+}
+
+function hintForTies(world: World, ties: readonly FolderTie[]): string | undefined {
   const [tie] = ties;
   const pin = tie?.pins[0];
   if (tie === undefined || pin === undefined) return undefined;
@@ -94,6 +106,8 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
     !earlier.some(({ id: nodeId }) => targetNodeProblem(world, nowMs, [id], nodeId) === undefined)
   )
     return `the service gets the data under the name ${volume.name} on ${earlier.map(({ name }) => name).join(" or ")}, so let it run there; davit volume move can take the data elsewhere afterwards. To start empty instead, run davit volume forget ${volume.name}`;
+  const hostDataHint = hintForHostData(world, volume);
+  if (hostDataHint !== undefined) return hostDataHint;
   const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
@@ -102,6 +116,22 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
   if (isOnlyReplicaLeft(state, id)) return advice;
   return isDataMissing(pin) ? recoveryAdvice(view, ageMsOf, { node: view.nodes[0] }) : undefined;
+}
+
+/** Configuration would follow its services, so the hint is about the data that keeps one of them on its node. */
+function hintForHostData(world: World, volume: Volume): string | undefined {
+  const { state } = world;
+  const services = isConfiguration(state, volume) ? servicesMounting(state, volume) : [];
+  const awaited = services.flatMap((service) => dataOf(state, service)).filter(({ isAwaited }) => isAwaited);
+  const [data] = awaited;
+  if (data === undefined || awaited.some(({ kind }) => kind === "volume")) return undefined;
+  const pins = data.kind === "imageVolume" ? imageVolumePinsOf(state) : folderPinsOf(state);
+  const own = pins.filter(({ service, slot }) => service === data.service && slot === data.slot);
+  const ties = awaited
+    .filter(({ service }) => service === data.service)
+    .map(({ source, target, service }) => ({ path: source, target, service, readOnly: false, pins: own }));
+  const hint = hintForTies(world, unavailableFolders(world, ties));
+  return hint && `${hint}. It waits for the data in ${placeOf(data)}`;
 }
 
 /**

@@ -25,7 +25,7 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
     const mayTie =
       service !== undefined &&
       state.node.size > 1 &&
-      (!isPlacedOtherwise(state, version.spec.template) || hasOnlyConfiguration(state, service));
+      (!isPlacedOtherwise(state, version.spec.template) || keepsConfigurationOnNode(state, service));
     const tiesService = (path: string): boolean =>
       mayTie && tyingImagePaths({ ...version.spec, mode: service.mode }, [path]).length > 0;
     return (inspection?.volumes ?? [])
@@ -35,7 +35,10 @@ export async function unmountedVolumes(backend: Backend, stack: string): Promise
   return (await Promise.all(views)).flat();
 }
 
-function hasOnlyConfiguration(state: State, service: Service): boolean {
-  const volumes = dataOf(state, service).filter(({ kind }) => kind === "volume");
-  return volumes.length > 0 && !volumes.some(({ isAwaited }) => isAwaited);
+function keepsConfigurationOnNode(state: State, service: Service): boolean {
+  const data = dataOf(state, service);
+  return (
+    data.some(({ kind }) => kind === "volume") &&
+    data.some(({ kind, isAwaited }) => kind === "imageVolume" && isAwaited)
+  );
 }

@@ -20,6 +20,7 @@ import { specOf } from "./current-version.ts";
 import { imageVolumePinsOf, passesOnImageVolumes, tyingImagePaths } from "./image-volumes.ts";
 import { mountedVolumeName } from "./per-replica-volumes.ts";
 import { isConfiguration } from "./sent-files.ts";
+import { servicesAwaiting } from "./completion.ts";
 
 export type LocalData = {
   readonly kind: "volume" | "imageVolume" | "hostFolder";
@@ -67,6 +68,8 @@ export function dataOf(state: State, service: Service): readonly PlacedData[] {
   const exclusions = constraints.filter(({ operator }) => operator === "!=");
   const awaitsImageVolume = (pin: FolderPin, path: string): boolean =>
     !volumes.some(({ isAwaited }) => isAwaited) &&
+    // A migration often takes the image of its database only for the client.
+    (volumes.length === 0 || servicesAwaiting(state, service).length === 0) &&
     !isExcludedByName(exclusions, pin) &&
     tyingImagePaths(spec, [path]).length > 0;
   const positionOf = (pin: FolderPin): Pick<PlacedData, "slot" | "nodeId"> => ({

@@ -79,7 +79,7 @@ test("a rollback restores the files that a failed migration has got, and a drain
   await site.must("davit deploy");
   const node = await site.nodeOf("web");
   expect(await site.must(`davit node drain ${node}`)).toContain(`${node} is empty`);
-  await site.untilHealthy("web", 1, without(node));
+  expect(await site.tasks("web")).toMatchObject([{ healthy: true }]);
   expect((await site.tasks("migrate", true)).filter((task) => task.node !== node)).toEqual([]);
   await site.must(`davit node activate ${node}`);
   expect(await site.must("davit deploy")).toContain("nothing to change");
@@ -120,4 +120,19 @@ test("configuration fails over, and only a write that its node could not report 
   await site.untilHealthy("web", 1);
   expect(await site.must("davit exec web ls /html")).toContain("upload");
   await site.remove();
+});
+
+test("an edited migration runs although the node of its last run is lost, also if its image declares a volume", async () => {
+  const shop = new ProjectFolder(cluster, "shop");
+  for (const node of cluster.nodes)
+    await lab.on(node, `docker commit --change 'VOLUME /state' $(docker create ${shop.image("v1")}) client`);
+  const migrate = { image: "client", command: ["sh", "-c", "sleep 1; cat /sql/1"], volumes: ["./sql:/sql"] };
+  const web = { image: shop.image("v1"), depends_on: { migrate: { condition: "service_completed_successfully" } } };
+  shop.write("compose.yaml", { services: { migrate, web } });
+  shop.write("sql/1", "first table\n");
+  await shop.must("davit deploy");
+  await lab.crash(await shop.nodeOf("migrate"));
+  shop.write("sql/1", "second table\n");
+  await shop.must("davit deploy");
+  expect((await shop.run("davit logs migrate")).stdout).toContain("second table");
 });

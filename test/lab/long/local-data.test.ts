@@ -196,6 +196,11 @@ test("a move that would leave an image's volume behind is refused, and works aft
   await save("db", "written", notes);
   const refused = await notes.run(`davit node drain ${node} --move-volumes`);
   expect(refused).toMatchObject(refusal);
+  await notes.must(`davit node drain ${node}`);
+  await waitUntil("status names the image's volume", WAIT_MS, async () =>
+    (await notes.run("davit status")).stdout.includes("its image's volume /state"),
+  );
+  await notes.must(`davit node activate ${node}`);
   const [, name] = /name: (\S+) \}/.exec(refused.stderr) ?? [];
   notes.write("compose.yaml", {
     services: { db: { ...db, volumes: [...db.volumes, "data:/state"] } },
