@@ -32,9 +32,11 @@ export const BUSY_WRITES_PER_SECOND = 100;
 /** Above this rate, a route's reads go directly to a task and are not repeated, because the pass would slow them. */
 const MAX_REPEATABLE_PER_SECOND = 5_000;
 export const COUNT_REQUEST = `http-request track-sc2 var(txn.route) table ${READS_BACKEND}`;
-/** WebSockets and event streams would hold three more sockets for long, and their clients connect again themselves. */
-const IS_REPEATABLE =
-  "{ method GET HEAD OPTIONS } !{ req.hdr(upgrade) -m found } !{ req.fhdr(accept) -m str text/event-stream }";
+/**
+ * WebSockets and event streams would hold three more sockets for long, and their clients connect again themselves. After
+ * `davit upgrade --back`, the older agent disables the servers that it does not know, before it reloads the proxy.
+ */
+const IS_REPEATABLE = `{ method GET HEAD OPTIONS } !{ req.hdr(upgrade) -m found } !{ req.fhdr(accept) -m str text/event-stream } { srv_is_up(${READS_BACKEND}/first) }`;
 /** With this status, the second pass asks for a repeat. With 502, a task's own answer would be repeated too. */
 export const UNANSWERED_STATUS = 501;
 const UNANSWERED_HEADER = "davit-unanswered";
