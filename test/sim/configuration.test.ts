@@ -18,6 +18,7 @@ import type { Host } from "./world/host.ts";
 import { reportLoggedBugs } from "./checks/logged-bugs.ts";
 import { simHasher } from "./fakes/trust.ts";
 import { SeededRandom } from "./kernel/seeded-random.ts";
+import { moveVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
 
 const VOLUME = `shop${UNWRITTEN_SUFFIX}`;
 const FILES = encodeFolder([{ kind: "file", path: "site.conf", mode: 0o644, data: btoa("listen 80") }]);
@@ -107,6 +108,19 @@ test.each(["drain", "shutdown"])("a %s takes along what a task writes to its con
   settle();
   expect(countElsewhere()).toBe(3);
   expect(writesOn(runningOn()[0])).toEqual(["write"]);
+});
+
+test("configuration that a user has moved across all nodes still fails over", () => {
+  const { cluster, home, settle, runningOn } = runSite();
+  const { worldOf } = (cluster.running ?? expect.fail()).coordinator.context;
+  for (const host of cluster.nodes.filter((other) => other !== home)) {
+    void cluster.machine.command(moveVolume({ ref: VOLUME, node: host.name, worldOf }));
+    settle();
+    expect(runningOn().map(({ name }) => name)).toEqual([host.name]);
+  }
+  runningOn()[0]?.powerOff();
+  settle();
+  expect(runningOn().map((host) => host.engine.running.length)).toEqual([3]);
 });
 
 test("configuration follows a new constraint of its service", () => {

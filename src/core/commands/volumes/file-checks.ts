@@ -17,6 +17,9 @@ import { putPin } from "../../volumes/copy-list.ts";
 import { observe } from "../../volumes/observe.ts";
 import { type Command, eventOf, outcomeOf, unchanged } from "../command.ts";
 import { removeStaleData } from "./volumes.ts";
+import type { InactiveCopy } from "../../model/volume-pin.ts";
+import { configurationGroupOf } from "../../volumes/configuration-groups.ts";
+import { deepEqual } from "../../model/canonical.ts";
 
 export type FileCheck = {
   readonly volume: Volume;
@@ -36,7 +39,7 @@ export function fileChecksOf(state: State): readonly FileCheck[] {
       .filter((copy) =>
         copy.role === "current"
           ? copy.presence === "present" && copy.content !== "written"
-          : copy.content === "sent" && !isInUse(state, volume, copy.nodeId),
+          : isLeftConfiguration(state, volume, copy) && !isInUse(state, volume, copy.nodeId),
       )
       .filter(({ nodeId }) => nodeSupports(state, nodeId, "sentFiles"))
       .map(({ nodeId, role, content }) => {
@@ -44,6 +47,11 @@ export function fileChecksOf(state: State): readonly FileCheck[] {
         return { volume, nodeId, role, content, key };
       });
   });
+}
+
+/** What a user's move has left counts too, because old data on a node would keep the services from failing over to it. */
+function isLeftConfiguration(state: State, volume: Volume, { content, cause }: InactiveCopy): boolean {
+  return content === "sent" || (cause === "moved" && configurationGroupOf(state, volume) !== undefined);
 }
 
 function isInUse(state: State, { id, name }: Volume, nodeId: NodeId): boolean {
@@ -64,6 +72,7 @@ export function recordFileCheck(key: string, content: CopyContent | undefined): 
     if (role === "inactive" && content === "sent")
       return { ...removeStaleData(volume.id, nodeId)(state, context), events: [] };
     const pin = observe(pinOf(state, volume.id), { kind: "content", nodeId, content });
+    if (deepEqual(pin, pinOf(state, volume.id))) return unchanged(undefined);
     const message = `a task has written to '${volume.folder?.path}', so volume ${volume.name} is data from now on, and its services wait for ${nodeName(state, nodeId)}`;
     const isFirstWrite = role === "current" && content === "written" && check.content === "sent";
     return outcomeOf(undefined, [putPin(pin)], isFirstWrite ? [eventOf("volume.written", volume, message)] : []);
