@@ -52,20 +52,25 @@ function hintForTies(world: World, ties: readonly FolderTie[]): string | undefin
   const { state } = world;
   const { nodeName: name } = pin;
   const imageVolume = imageVolumePinsOf(state).find((one) => one === pin)?.volumes[tie.target];
-  const canLeave = imageVolume === undefined || world.presence.get(nodeOfPin(state, pin)?.id ?? pin.nodeId) === "ready";
+  const canLeave =
+    imageVolume === undefined ||
+    (pin.isHostReplaced !== true && world.presence.get(nodeOfPin(state, pin)?.id ?? pin.nodeId) === "ready");
   const data = {
     kind: imageVolume ? "imageVolume" : "hostFolder",
     source: imageVolume ?? tie.path,
     target: tie.target,
   } as const;
-  const ways = [...(canLeave ? [leavingAdvice(data)] : []), `start without the data with node.hostname != ${name}`];
+  const ways = [
+    ...(canLeave ? [leavingAdvice(data)] : []),
+    `start without the data by deploying with the constraint node.hostname != ${name}`,
+  ];
   return `${repairAdvice(state, pin)}. To go on without that host, ${ways.join(", or ")}. If the data does not matter or all nodes share it, give ${tie.service} ${unpinnedLine(ties)}`;
 }
 
 function repairAdvice(state: State, pin: FolderPin): string {
   const { nodeName: name } = pin;
   const node = nodeOfPin(state, pin);
-  if (node === undefined)
+  if (node === undefined || (pin.isHostReplaced === true && node.availability !== "active"))
     return state.node.values().some((other) => other.name === name)
       ? `${name} is another host now, without that data: to start there, run davit node activate ${name}`
       : `add the host again under the name ${name}`;

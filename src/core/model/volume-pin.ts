@@ -162,6 +162,8 @@ export type FolderPin = {
   readonly nodeId: NodeId;
   readonly nodeName: string;
   readonly hostKey: string;
+  /** Set if the node has got a new host, until a task of the replica has started there. */
+  readonly isHostReplaced?: true;
 };
 
 /** `paths` are those that the replica's image declares now. `volumes` also has earlier ones, for a rollback. */

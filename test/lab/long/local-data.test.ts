@@ -164,6 +164,9 @@ test("the replacement of a host does to each kind of data what the manual says",
     `davit node add --name n1 root@${lab.ip("n1")} --identity ${lab.identityPath} --accept-host-key --yes`,
   );
   expect(added).toContain("shop_host (/srv/state), shop_image (its image's volume /state)");
+  await waitUntil("status says that the data is gone", WAIT_MS, async () =>
+    (await shop.run("davit status")).stdout.includes("another host now, without that data"),
+  );
   const nodes = await observe((service) => shop.nodeOf(service));
   await shop.must("davit node activate n1");
   const status = (await shop.run("davit status --json")).stdout;

@@ -15,7 +15,11 @@ export function passPinsTo(state: State, node: Node, oldId?: string): readonly C
   const isPassed = (pin: FolderPin): boolean =>
     oldId === undefined ? pin.nodeName === node.name && nodeOfPin(state, pin) === undefined : pin.nodeId === oldId;
   const passed = <Pin extends FolderPin>(pins: readonly Pin[]): readonly Pin[] =>
-    pins.map((pin) => (isPassed(pin) ? { ...pin, nodeId: node.id, nodeName: node.name, hostKey: node.hostKey } : pin));
+    pins.map((pin) =>
+      isPassed(pin)
+        ? { ...pin, nodeId: node.id, nodeName: node.name, hostKey: node.hostKey, isHostReplaced: true }
+        : pin,
+    );
   const [folders, images] = [folderPinsOf(state), imageVolumePinsOf(state)];
   if (![...folders, ...images].some(isPassed)) return [];
   return [putCluster({ ...clusterOf(state), folderPins: passed(folders), imageVolumePins: passed(images) })];
