@@ -30,7 +30,7 @@ export const INTERNAL_HOP_TIMEOUT = "24d";
  */
 export const BUSY_WRITES_PER_SECOND = 100;
 /** Above this rate, a route's reads go directly to a task and are not repeated, because the pass would slow them. */
-const MAX_REPEATABLE_PER_SECOND = 5_000;
+const MAX_REPEATABLE_PER_SECOND = 1_000;
 export const COUNT_REQUEST = `http-request track-sc2 var(txn.route) table ${READS_BACKEND}`;
 /**
  * WebSockets and event streams would hold three more sockets for long, and their clients connect again themselves. After
