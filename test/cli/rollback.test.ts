@@ -37,7 +37,7 @@ async function setUp(...projects: string[][]) {
     }
   const rolledBack = async () =>
     (await client("GET /v1/services")).flatMap(({ name, version }) => (version === 1 ? name : []));
-  return { davit, rolledBack, cwd, parent: dirname(cwd) };
+  return { state: backend.model.state, davit, rolledBack, cwd, parent: dirname(cwd) };
 }
 
 test.each([
@@ -64,20 +64,28 @@ test("davit rollback changes nothing in a folder with several deployments or wit
 });
 
 test.each(["rollback", "rollback web"])(
-  "davit %s says that an edited writable file stays, and undoes nothing in its place",
+  "davit %s restores an edited writable file, unless davit 0.4.0 has sent the edit",
   async (line) => {
-    const { davit, cwd } = await setUp(STACK);
+    const { state, davit, cwd } = await setUp(STACK);
     const deploy = (image: string, text: string) => {
       const web = { image, volumes: ["./a.conf:/a.conf"], deploy: { replicas: 0 } };
       writeFileSync(join(cwd, "compose.yaml"), JSON.stringify({ services: { web } }));
       writeFileSync(join(cwd, "a.conf"), text);
       return davit("deploy");
     };
-    expect((await deploy("web:v2", "good")).said).toMatch(/'.\/a.conf'; its services wait for its node.*:ro/);
+    expect((await deploy("web:v2", "good")).said).toMatch(/'.\/a.conf', which stays on one node once a task writes/);
     await deploy("web:v2", "broken");
     await deploy("web:v2", "broken");
+    expect(await davit(line)).toMatchObject({ code: 0 });
+    expect((await deploy("web:v2", "good")).said).toContain("nothing to change");
+    const editAsBefore = (afterMs: number): void => {
+      const editedAtMs = Math.max(...state.serviceVersion.values().map(({ createdAtMs }) => createdAtMs)) + afterMs;
+      for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, editedAtMs });
+    };
+    editAsBefore(1);
     expect(await davit(line)).toMatchObject({ code: 4, said: expect.stringContaining("sent './a.conf'") });
-    await deploy("web:v3", "other");
+    await deploy("web:v3", "good");
+    editAsBefore(0);
     expect(await davit(line)).toMatchObject({ code: 0, said: expect.stringContaining("edits of './a.conf' stay") });
   },
 );
