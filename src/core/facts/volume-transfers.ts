@@ -7,7 +7,7 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node, Task, Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
-import { hasTerminated } from "./tasks.ts";
+import { hasReleasedResources } from "./tasks.ts";
 
 /** A volume that no task may currently mount on these nodes. */
 export type LockedVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly reason: string };
@@ -52,7 +52,9 @@ export function tasksUsingTransfer(state: State, { volumeIds, from, to }: Volume
       (task.nodeId === from || task.nodeId === to) &&
       task.nodeId !== undefined &&
       task.volumes.some((name) => names.has(name)) &&
-      !hasTerminated(state.taskStatus.get(task.id)),
+      !hasReleasedResources(state, task) &&
+      // A migration that has ended for good is still meant to run.
+      state.taskStatus.get(task.id)?.exhausted !== true,
   );
 }
 

@@ -4,7 +4,7 @@
 // together, and checks whether another node has room for those tasks. Pure.
 
 import { brokenLinksOf } from "../facts/companions.ts";
-import { folderPinsOf, imageTiesOf, isPinOf, writableHostFolders } from "../facts/host-folders.ts";
+import { dataOf } from "../facts/task-data.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";
 import { compareText } from "../model/compare.ts";
@@ -77,11 +77,11 @@ function skipReason(world: World, service: Service, version: ServiceVersion): st
   if (placement.with !== undefined) return `it follows ${placement.with}`;
   // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
-  const pinnedPaths = folderPinsOf(state).flatMap((pin) => (isPinOf(service, pin) ? pin.paths : []));
-  const folder =
-    writableHostFolders(version.spec).find((path) => pinnedPaths.includes(path)) ??
-    imageTiesOf(state, service, version.spec.template)[0]?.path;
-  if (folder !== undefined) return `its folder ${folder} is on one node's disk`;
+  const data = dataOf(state, service).find(
+    ({ kind, isAwaited }) => kind === "hostFolder" || (kind === "imageVolume" && isAwaited),
+  );
+  if (data !== undefined)
+    return `its folder ${data.kind === "hostFolder" ? data.source : data.target} is on one node's disk`;
   const immovableCause =
     immovableReason(state, version.spec.template) ?? immovableColocatedServiceReason(state, service);
   if (immovableCause !== undefined) return immovableCause;
