@@ -5,6 +5,7 @@ import { isAnyNodeUnresponsive, isAnyWatchdogUntested } from "../core/facts/node
 import type { Task } from "../core/model/records.ts";
 import type { TaskTemplate } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
+import { isRelocating } from "../core/commands/volumes/relocate-configuration.ts";
 
 /**
  * An unresponsive node is not lost yet, and may still run the task. A task with `onLeaseLost: "stop"` must never run
@@ -15,6 +16,7 @@ export function mayFitSoon(world: World, template: TaskTemplate, tasks: readonly
   return (
     tasks.some(({ waitsFor }) => waitsFor === "transfer") ||
     isAnyNodeUnresponsive(world, nodes) ||
+    isRelocating(world, tasks) ||
     (template.onLeaseLost === "stop" && isAnyWatchdogUntested(world, nodes))
   );
 }

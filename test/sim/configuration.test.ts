@@ -19,6 +19,7 @@ import { reportLoggedBugs } from "./checks/logged-bugs.ts";
 import { simHasher } from "./fakes/trust.ts";
 import { SeededRandom } from "./kernel/seeded-random.ts";
 import { moveVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { mayFitSoon } from "../../src/api/unplaced-tasks.ts";
 
 const VOLUME = `shop${UNWRITTEN_SUFFIX}`;
 const FILES = encodeFolder([{ kind: "file", path: "site.conf", mode: 0o644, data: btoa("listen 80") }]);
@@ -130,6 +131,15 @@ test("configuration follows a new constraint of its service", () => {
   deploy([{ ...WEB, template: { ...WEB.template, placement: { ...WEB.template.placement, constraints } } }]);
   settle();
   expect(runningOn().map((host) => host.name)).toEqual([name]);
+});
+
+test("a command does not give up on a service whose configuration is about to fail over", () => {
+  const { cluster, home } = runSite([WEB]);
+  const world = (cluster.running ?? expect.fail()).coordinator.context.worldOf(cluster.state);
+  const presence = new Map([...world.presence, [home.id, "lost"] as const]);
+  const tasks = [...cluster.state.task.values()];
+  expect(mayFitSoon(world, WEB.template, tasks)).toBe(false);
+  expect(mayFitSoon({ ...world, presence }, WEB.template, tasks)).toBe(true);
 });
 
 test("configuration fails over only after the service's replace_after", () => {

@@ -86,6 +86,16 @@ test("a rollback restores the files that a failed migration has got, and a drain
   await site.remove();
 });
 
+test("a deployment with a new constraint waits until the configuration has followed", async () => {
+  const { site } = await deploySite("placed");
+  const [node] = without(await site.nodeOf("web"));
+  const deploy = { placement: { constraints: [`node.hostname == ${node}`] } };
+  site.write("compose.override.yaml", { services: { web: { deploy } } });
+  await site.must("davit deploy");
+  expect(await site.tasks("web")).toMatchObject([{ node, healthy: true }]);
+  await site.remove();
+});
+
 test("what a task writes as it stops is kept, and the deployment says that the edit is not in use", async () => {
   const command = ["sh", "-c", "trap 'echo saved > /html/dump; exit' TERM; serve & wait"];
   const { site, edit, read } = await deploySite("dump", { command });

@@ -15,7 +15,7 @@ import { transferOf } from "../../facts/volume-transfers.ts";
 import { byName } from "../../model/compare.ts";
 import { DraftState } from "../../model/draft-state.ts";
 import { nodeSupports } from "../../model/features.ts";
-import type { IdSource, NodeId } from "../../model/ids.ts";
+import { type IdSource, type NodeId, idSourceFrom } from "../../model/ids.ts";
 import type { Change, EventDraft, Task, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { unavailabilityOf } from "../../place/place.ts";
@@ -65,6 +65,20 @@ export function relocateConfiguration(before: World, nowMs: number, newId: IdSou
     events: outcomes.flatMap(({ events }) => events),
     wakeAtMs: view.wakeAtMs,
   };
+}
+
+/** Whether the configuration that these tasks wait for is moving to another node, or the next plans will send it there. */
+export function isRelocating(world: World, tasks: readonly Task[]): boolean {
+  const { state } = world;
+  const names = new Set(tasks.flatMap((task) => volumesOf(state, task)));
+  const ids = [...state.volume.values()].flatMap((volume) =>
+    names.has(volume.name) && isConfiguration(state, volume) ? volume.id : [],
+  );
+  if (ids.length === 0) return false;
+  if (ids.some((id) => transferOf(state, id)?.isAutomatic === true)) return true;
+  // At the time 0, a move that has failed counts as due.
+  const { changes } = relocateConfiguration(world, 0, idSourceFrom("preview"));
+  return changes.some((change) => change.kind === "volumePin" && change.op === "put" && ids.includes(change.record.id));
 }
 
 /** This runs before every plan, so it first picks the few volumes with an unavailable node or a waiting task. */
