@@ -17,6 +17,7 @@ import { type Lineage, nextLineage } from "../../../src/core/model/data-history.
 import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
 import { LocalNode, localTransports } from "./local-node.ts";
+import { checkIsPlainFolder } from "../../../workers/agent/volumes/plain-folder.ts";
 
 const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
 const input = {
@@ -476,4 +477,16 @@ test("old data cannot be brought back on a full disk, nor replaced data while a 
   to.sh("cat /dev/zero > volumes/other 2>/dev/null || true");
   await expect(volumes.checkOldData(to.node, "data")).rejects.toThrow("its disk is full");
   expect(to.sh("ls volumes/data")).toBe("_data");
+});
+
+test("a mount protects its own volume, also behind a link, and not another engine's volume of that name", async () => {
+  const volumeAt = (path: string) => ({ name: "data", path, driver: "local", labels: {}, options: {} });
+  from.sh(`mv volumes $'my \\t\\\\disk'; ln -s $'my \\t\\\\disk' volumes`);
+  onTestFinished(() => void from.sh(`rm volumes; mv $'my \\t\\\\disk' volumes`));
+  to.sh(`mkdir -p ${DATA}`);
+  failReads();
+  await expect(checkIsPlainFolder(volumeAt(`${from.sh("pwd")}/${DATA}`))).rejects.toThrow(
+    "my \t\\disk/data/_data/a/large. Unmount it first",
+  );
+  await expect(checkIsPlainFolder(volumeAt(`${to.sh("pwd")}/${DATA}`))).resolves.toBeUndefined();
 });
