@@ -5,6 +5,7 @@ import type { ProgressView } from "../contract/system.ts";
 import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
 import { currentVersion } from "../core/facts/current-version.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
+import { failedTaskOfRollback, servicesLeftUpdated } from "../core/facts/failed-update.ts";
 import { engineDownCondition, isOfflineEdgeNode } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
@@ -89,8 +90,16 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     healthy: summary.healthy.length,
     updated: updatedTasks.length,
     ...(summary.activeTasks.some((task) => isRetrying(task, state.taskStatus.get(task.id))) && { isRetrying: true }),
+    ...failedUpdateOf(world, service, outcome),
     tasks: views,
   };
+}
+
+function failedUpdateOf(world: World, service: Service, outcome: Outcome): Pick<ProgressView, "failedUpdate"> {
+  if (service.isAutoRollback !== true || !["rolling_back", "rolled_back", "paused"].includes(outcome.state)) return {};
+  const task = failedTaskOfRollback(world.state, service);
+  const updatedServices = servicesLeftUpdated(world.state, service);
+  return { failedUpdate: { ...(task && { task: taskView(world, task) }), updatedServices } };
 }
 
 /**

@@ -7,9 +7,9 @@ import type * as contract from "../contract/status.ts";
 import { dismissRestoreWarnings } from "../core/commands/restore.ts";
 import { withAdminNotes } from "../core/confinement/hidden-texts.ts";
 import { currentVersion } from "../core/facts/current-version.ts";
-import { hasFailed, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import { findCluster, type State, versionKey } from "../core/model/world.ts";
+import { failedTaskOfRollback } from "../core/facts/failed-update.ts";
+import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
+import { findCluster, versionKey } from "../core/model/world.ts";
 import { causingNodeOf } from "../core/problems/causing-node.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import { placementProblems } from "../core/problems/placement.ts";
@@ -109,16 +109,6 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     }),
     volumeWaitHintOf: (taskId) => taskUnavailableVolumeHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };
-}
-
-function failedTaskOfRollback(state: State, { id, isAutoRollback, previousVersion }: Service): Task | undefined {
-  if (isAutoRollback !== true) return undefined;
-  return [...state.task.values()].findLast((task) => {
-    if (task.serviceId !== id || task.specVersion !== previousVersion) return false;
-    const status = state.taskStatus.get(task.id);
-    // A rejected attempt had no container, and so has no logs.
-    return hasFailed(status) && status?.state !== "rejected";
-  });
 }
 
 /** The stack that the caller's token is limited to, if any. */

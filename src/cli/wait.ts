@@ -3,7 +3,6 @@
 
 import type { ServiceView } from "../contract/services.ts";
 import type { ProgressView } from "../contract/system.ts";
-import type { TaskView } from "../contract/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
@@ -11,9 +10,8 @@ import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag } from "./flags.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
-import { hasAttemptFailed } from "./render/tasks.ts";
-import { formatDuration } from "../client/units.ts";
 import { RepeatedFailures } from "./repeated-failures.ts";
+import { findFailure, timeoutError } from "./wait-errors.ts";
 
 /** A service to wait for. Its name is kept for display, even after the service is removed. */
 export type AwaitedService = {
@@ -42,9 +40,6 @@ export type WaitOptions = {
 };
 
 const RECONNECT_INTERVAL_MS = 1_000;
-/** The maximum number of failed tasks that an error lists per service. They usually fail for the same reason. */
-const MAX_LISTED_FAILURES = 5;
-const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run them; davit status shows what to do";
 
 /** The flags of every command that waits. */
 export const WAIT_FLAGS = {
@@ -108,6 +103,7 @@ export async function waitForServices(
   options: WaitOptions,
 ): Promise<void> {
   if (services.length === 0) return;
+  const printer = new ProgressPrinter(context);
   const abort = new AbortController();
   const outcome: { abortReason?: "interrupted" | "timeout"; lastProgress: readonly ProgressView[] } = {
     lastProgress: [],
@@ -119,7 +115,13 @@ export async function waitForServices(
   const removeInterruptListener = context.onInterrupt(() => stopWaiting("interrupted"));
   const cancelTimer = context.setTimer(options.timeoutMs, () => stopWaiting("timeout"));
   try {
-    await followProgress(context, services, options, abort.signal, (progress) => (outcome.lastProgress = progress));
+    await followProgress(
+      context,
+      services,
+      { ...options, printer },
+      abort.signal,
+      (progress) => (outcome.lastProgress = progress),
+    );
   } catch (error) {
     if (outcome.abortReason === undefined) throw error;
   } finally {
@@ -127,12 +129,15 @@ export async function waitForServices(
     removeInterruptListener();
   }
   if (outcome.abortReason === "interrupted") reportInterrupted(context, outcome.lastProgress);
-  else if (outcome.abortReason === "timeout") throw timeoutError(options, outcome.lastProgress);
+  else if (outcome.abortReason === "timeout")
+    throw timeoutError(options.timeoutMs, printer.withoutPrintedOutput(outcome.lastProgress));
   else {
     const progress = (await acceptEarlierRollbacks(context, services, outcome.lastProgress)).map((view) =>
       services.some(({ id, startsNoRun }) => id === view.serviceId && startsNoRun) ? { ...view, ok: true } : view,
     );
     if (progress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
+    const failure = findFailure(printer.withoutPrintedOutput(progress), options.rollbackCommand);
+    if (failure !== undefined) throw failure;
     reportOutcome(context, progress, options);
   }
 }
@@ -196,11 +201,10 @@ function isScaledToZero(mode: ServiceView["mode"]): boolean {
 async function followProgress(
   context: CliContext,
   services: readonly AwaitedService[],
-  options: WaitOptions,
+  { printer, ...options }: WaitOptions & { readonly printer: ProgressPrinter },
   signal: AbortSignal,
   onProgress: (progress: readonly ProgressView[]) => void,
 ): Promise<void> {
-  const printer = new ProgressPrinter(context);
   const ids = services.map(({ id }) => id);
   const outage = new OutageTracker(context, (line) => printer.printLine(line));
   const failures = new RepeatedFailures(options.failFast ? expectedVersions(services) : new Map());
@@ -247,36 +251,12 @@ function reportInterrupted(context: CliContext, lastProgress: readonly ProgressV
   reportDetached(context, { operation: "the change", progressCommand: ["davit service ps", ...names].join(" ") });
 }
 
-function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly ProgressView[]): DavitError {
-  const pendingServices = lastProgress.filter((service) => !service.done);
-  const summary = pendingServices.map((service) => `${service.service}: ${service.message}`).join("; ");
-  return new DavitError(
-    "timeout",
-    `timed out after ${formatDuration(timeoutMs)}: ${summary || "the coordinator reported no progress"}`,
-    {
-      details: pendingServices.flatMap((service) =>
-        failureDetails(service, (task) => hasProblem(task) || isWaiting(task)),
-      ),
-      hint:
-        pendingServices.length > 0 && pendingServices.every(({ state }) => state === "unplaceable")
-          ? UNSCHEDULABLE_HINT
-          : "the change continues in the background: see davit service ps. Use --timeout to wait longer",
-    },
-  );
-}
-
 /**
- * Throws if a service has failed; otherwise prints the next steps. In the state `trial`, new tasks run beside the old
- * tasks until the new ones are promoted. In the state `switched`, the new tasks get the traffic, and the old tasks are
- * kept for a rollback. In the state `watching`, davit monitors the service after an update.
+ * Prints the next steps. In the state `trial`, new tasks run beside the old tasks until the new ones are promoted. In
+ * the state `switched`, the new tasks get the traffic, and the old tasks are kept for a rollback. In the state
+ * `watching`, davit monitors the service after an update.
  */
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
-  // The services that only wait for a failed one come last, so that the error starts with the cause.
-  const failedServices = progress
-    .filter((service) => service.done && !service.ok)
-    .toSorted((a, b) => Number(a.failedDependency !== undefined) - Number(b.failedDependency !== undefined));
-  const [first] = failedServices;
-  if (first !== undefined) throw notConvergedError(first, failedServices, options);
   for (const { service, state, message } of progress) {
     if (state === "trial") printInfo(context, `${service}: ${message}. ${promotionHint(service)}`);
     if (state === "switched") printInfo(context, `${service}: ${message}. ${oldTasksHint(service)}`);
@@ -293,72 +273,4 @@ function promotionHint(service: string): string {
 
 function oldTasksHint(service: string): string {
   return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
-}
-
-function notConvergedError(
-  first: ProgressView,
-  failedServices: readonly ProgressView[],
-  { rollbackCommand }: WaitOptions,
-): DavitError {
-  const isUnschedulable = failedServices.some((service) => service.state === "unplaceable");
-  const moreSuffix = failedServices.length > 1 ? `, and ${failedServices.length - 1} more` : "";
-  const { service: name, failedDependency: causeName = name } = first;
-  // A first deployment has no version to roll back to, and an automatic rollback has already happened.
-  const isFirstVersion = first.tasks.length > 0 && first.tasks.every(({ specVersion }) => specVersion === 1);
-  if (!isUnschedulable && moreSuffix === "" && first.result === "cancelled")
-    return new DavitError("rollout_failed", `${name}: ${first.message}`, {
-      hint: `davit job run ${name} starts a new run`,
-    });
-  const failedTasks = first.tasks.filter(hasAttemptFailed);
-  const hasNoLogs = failedTasks.length > 0 && failedTasks.every(({ state }) => state === "rejected");
-  // The rollback of a dependency alone would not undo the change of the services that wait for it.
-  const isAwaited = failedServices.some(({ failedDependency }) => failedDependency === name);
-  const canRollBack = first.state !== "rolled_back" && !isFirstVersion && !isAwaited;
-  const rollback = rollbackCommand ?? (canRollBack ? `davit service rollback ${name}` : undefined);
-  const culprit = first.tasks.some(
-    ({ failureCause, probeAnswer }) => failureCause === "health_check" && probeAnswer !== undefined,
-  )
-    ? "the program or healthcheck.test (healthcheck.disable: true runs it without a check)"
-    : "the service";
-  const rollbackHint = rollback === undefined || rollback === false ? "" : `, or run ${rollback}`;
-  return new DavitError(
-    isUnschedulable ? "unplaceable" : "rollout_failed",
-    `${name}: ${first.message === "" ? `it is ${first.state}` : first.message}${moreSuffix}`,
-    {
-      details: [
-        ...failedServices.slice(1).map((service) => ({ where: service.service, message: service.message })),
-        ...failedServices.flatMap((service) => failureDetails(service, hasProblem)),
-      ],
-      hint: isUnschedulable
-        ? UNSCHEDULABLE_HINT
-        : `see ${hasNoLogs ? "" : `davit service logs ${causeName} and `}davit service ps --all ${causeName}. Correct ${culprit} and deploy again${rollbackHint}`,
-    },
-  );
-}
-
-function failureDetails(
-  service: ProgressView,
-  isListed: (task: TaskView) => boolean,
-): { readonly where: string; readonly message: string }[] {
-  return service.tasks
-    .filter((task) => isListed(task) && !(task.node === undefined && service.message.endsWith(task.reason)))
-    .slice(0, MAX_LISTED_FAILURES)
-    .map((task) => ({ where: `${task.name} on ${task.node ?? "no node"}`, message: describeTaskFailure(task) }));
-}
-
-function isWaiting({ state, healthy, reason }: TaskView): boolean {
-  return state === "running" && healthy === undefined && reason !== "";
-}
-
-function hasProblem(task: TaskView): boolean {
-  const hasFailed = hasAttemptFailed(task) || task.healthy === false;
-  return hasFailed || (task.node === undefined && task.reason !== "");
-}
-
-function describeTaskFailure(task: TaskView): string {
-  const lines = [task.reason];
-  if (task.probeAnswer !== undefined) lines.push(`last health check: ${task.probeAnswer.trim()}`);
-  if (task.lastOutput !== undefined && task.lastOutput.trim() !== "")
-    lines.push(`last output:\n  ${task.lastOutput.trim().replaceAll("\n", "\n  ")}`);
-  return lines.filter((line) => line !== "").join("\n");
 }

@@ -122,6 +122,11 @@ export const progressSchema = z
     failedDependency: optional(text),
     /** Set while a service that others wait for has failed, and has attempts left. */
     isRetrying: optional(z.boolean()),
+    /**
+     * Set if davit has undone the update, or is doing so. `task` is a task of the failed version that has logs.
+     * `updatedServices` are the other services of the same deployment, which keep their new versions.
+     */
+    failedUpdate: optional(z.object({ task: optional(taskSchema), updatedServices: z.array(text) })),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: integer,

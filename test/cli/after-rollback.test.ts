@@ -58,3 +58,52 @@ test("`rollout history` shows the failed version as rolled back, and the running
   expect(cli.stdout).toMatch(/^ {2}2 .* local user +rolled back +image/m);
   expect(cli.stdout).toMatch(/^\* 1 .* stable +restored +image/m);
 });
+
+/** Updates `web` to a version that prints "boom" and crashes, and `api` to the given image. */
+async function crashDuringDeployment(apiImage: string, isSeenLive: boolean): Promise<Harness> {
+  const { backend, client } = await serve();
+  const { model } = backend;
+  model.node("n1");
+  model.broken.add("web:bad");
+  const cwd = mkdtempSync(join(tmpdir(), "rollback-"));
+  const cli = new Harness({ client, cwd });
+  const write = (web: string, api: string): void => {
+    const deploy = "deploy: {update_config: {order: start-first, failure_action: rollback}}";
+    const services = `{web: {image: "${web}", ${deploy}}, api: {image: "${api}", ${deploy}}, db: {image: db}}`;
+    writeFileSync(join(cwd, "compose.yaml"), `name: shop\nservices: ${services}\n`);
+  };
+  write("web:v1", "api:v1");
+  await cli.run("deploy", "--detach");
+  backend.run(60_000);
+  write("web:bad", apiImage);
+  const done = cli.run("deploy");
+  await until(() => cli.stderr.includes("shop_web: converging"));
+  model.planUntilIdle();
+  for (const { id, specVersion, serviceId } of model.state.task.values())
+    if (specVersion === 2 && model.state.service.get(serviceId)?.name === "shop_web")
+      model.status(id, { state: "failed", reason: "exit code 1", lastOutput: "boom" });
+  if (isSeenLive) await until(() => cli.stderr.includes("boom"));
+  backend.run(60_000);
+  expect(await done).toBe(6);
+  return cli;
+}
+
+test.each([
+  ["before", true],
+  ["only after", false],
+])("`davit deploy` shows a crashed task's output once if it learns of it %s the rollback", async (_, isSeenLive) => {
+  const { stderr } = await crashDuringDeployment("api:v1", isSeenLive);
+  expect(stderr.match(/boom/g)).toHaveLength(1);
+  expect(stderr).toMatch(/hint: see davit service logs shop_web --task \S+ and .* deploy again\n$/);
+  expect(stderr).not.toContain("on the new version");
+});
+
+test("after an automatic rollback, `davit deploy` names the services that stay updated, and how to undo that", async () => {
+  const cli = await crashDuringDeployment("api:v2", false);
+  expect(cli.stderr).toMatch(/- shop_api stays on the new version\n.*, or run davit stack rollback shop\n$/);
+  expect(await cli.run("stack", "rollback", "shop", "--detach")).toBe(0);
+});
+
+test("`davit deploy` suggests no rollback if all updated services have gone back", async () => {
+  expect((await crashDuringDeployment("web:bad", false)).stderr).toMatch(/deploy again\n$/);
+});

@@ -60,6 +60,7 @@ test("the CLI prints a crashing task's failure and last output once, and stops w
     message: "web: web.1 failed 3 times in a row; davit keeps restarting it",
     hint: expect.not.stringContaining("rollback"),
   });
+  expect(error).toMatchObject({ details: [{ message: "exit code 1" }] });
   expect(stderr.split("\n")).toEqual([
     "web.1 on n1: starting",
     "web: converging, 0 of 1 healthy",

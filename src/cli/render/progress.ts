@@ -19,10 +19,10 @@ export class ProgressPrinter {
   /** The failures that were printed, as "task ID/reason". */
   readonly #printedFailures = new Set<string>();
   /**
-   * The service versions for which the last output of a failed task was already printed. It is printed once per
-   * version, because replicas usually fail with the same output.
+   * The last output that was printed for each version of a service. It is printed once per version, because replicas
+   * usually fail with the same output.
    */
-  readonly #printedOutputs = new Set<string>();
+  readonly #printedOutputs = new Map<string, string>();
   #isFirstUpdate = true;
 
   constructor(context: CliContext) {
@@ -78,12 +78,28 @@ export class ProgressPrinter {
 
   #printLastOutput(task: TaskView): void {
     const output = task.lastOutput?.trim() ?? "";
-    const key = `${task.serviceId}/${task.specVersion}`;
+    const key = outputKeyOf(task);
     // The output of another version would read as if the version that is being deployed had failed.
     if (task.isOutdated === true) return;
     if (output === "" || !hasAttemptFailed(task) || this.#printedOutputs.has(key)) return;
-    this.#printedOutputs.add(key);
+    this.#printedOutputs.set(key, output);
     this.printLine([`last output of ${task.name}:`, ...output.split("\n").map(sanitize)].join("\n  "));
+  }
+
+  /** Removes the output that the user has seen, so that the command's error does not repeat it. */
+  withoutPrintedOutput(progress: readonly ProgressView[]): readonly ProgressView[] {
+    const withoutPrinted = (task: TaskView): TaskView => {
+      const { lastOutput, lastFailure: _lastFailure, ...rest } = task;
+      const printed = this.#printedOutputs.get(outputKeyOf(task));
+      return printed !== undefined && (task.isOutdated === true || printed === lastOutput?.trim()) ? rest : task;
+    };
+    return progress.map((view) => ({
+      ...view,
+      tasks: view.tasks.map(withoutPrinted),
+      ...(view.failedUpdate?.task && {
+        failedUpdate: { ...view.failedUpdate, task: withoutPrinted(view.failedUpdate.task) },
+      }),
+    }));
   }
 
   /** Prints a message that is not progress, such as a broken connection. */
@@ -97,6 +113,10 @@ export class ProgressPrinter {
     this.#lastLineByKey.set(key, line);
     this.#context.process.stderr.write(`${line}\n`);
   }
+}
+
+function outputKeyOf({ serviceId, specVersion }: TaskView): string {
+  return `${serviceId}/${specVersion}`;
 }
 
 /**

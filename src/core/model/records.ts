@@ -432,7 +432,7 @@ export type TaskStatus = {
   readonly exhausted: boolean;
   /**
    * `lastOutput` holds the last lines of output, and `probeAnswer` holds the last health check response. Both are set
-   * only after failures.
+   * after failures, and the first also if the task was stopped before it was ready.
    */
   readonly lastOutput?: string;
   readonly probeAnswer?: string;

@@ -45,41 +45,52 @@ export function describeCommandFailure(command: string, result: ContainerCommand
 const MAX_LOG_LINES = 40;
 /** The limit for output in a task status, which is sent over the control stream. It is about one screen of text. */
 export const MAX_OUTPUT_BYTES = 4 * 1024;
-/** Maximum number of log bytes to read. Log lines can be very long. */
-const MAX_READ_BYTES = 64 * 1024;
+/** How far back the start of an error is searched. A stack trace of Java can have hundreds of lines. */
+const MAX_READ_LINES = 400;
+/** Log lines can be very long. */
+const MAX_READ_CHARS = 64 * 1024;
+/** The first lines of a long error have its message and the place that raised it. */
+const ERROR_START = { lines: 5, lineChars: 200 };
 
-/**
- * Returns the last MAX_LOG_LINES lines of a container's log, cut to MAX_OUTPUT_BYTES. Returns "" if Docker has no logs
- * for the container.
- */
+/** Returns the end of a container's log, or "" if Docker has no logs for the container. */
 export async function readLastLogLines(engine: ContainerEngine, containerId: string, tty: boolean): Promise<string> {
-  const parts: Uint8Array[] = [];
-  let bytes = 0;
+  let text = "";
+  const decoder = new TextDecoder();
   const controller = new AbortController();
   try {
     for await (const chunk of engine.logs(
       containerId,
-      { follow: false, tail: MAX_LOG_LINES, timestamps: false, tty },
+      { follow: false, tail: MAX_READ_LINES, timestamps: false, tty },
       controller.signal,
     )) {
-      parts.push(chunk.bytes);
-      bytes += chunk.bytes.length;
-      if (bytes > MAX_READ_BYTES) break;
+      text = (text + decoder.decode(chunk.bytes, { stream: true })).slice(-MAX_READ_CHARS);
     }
   } catch (error) {
     if (!(error instanceof EngineError)) throw error;
   } finally {
     controller.abort();
   }
-  return tailOfText(parts.map((part) => new TextDecoder().decode(part)).join(""));
+  return tailWithErrorStart(text);
 }
 
-/** Returns the last MAX_OUTPUT_BYTES of a text, starting at a line boundary if possible. */
-export function tailOfText(text: string): string {
+/** Returns the last lines. If they begin inside an indented block, such as a stack trace, its first lines come before. */
+function tailWithErrorStart(text: string): string {
+  const lines = text.trimEnd().split("\n");
+  const tail = tailOfText(lines.slice(-MAX_LOG_LINES).join("\n"));
+  const tailIndex = lines.length - tail.split("\n").length;
+  const startIndex = lines.findLastIndex((line, index) => index <= tailIndex && /^\S/.test(line));
+  if (startIndex === -1 || startIndex === tailIndex) return tail;
+  const start = lines.slice(startIndex, tailIndex).slice(0, ERROR_START.lines);
+  const heading = [...start.map((line) => line.slice(0, ERROR_START.lineChars)), "…\n"].join("\n");
+  return heading + tailOfText(tail, MAX_OUTPUT_BYTES - Buffer.byteLength(heading));
+}
+
+/** Returns the last bytes of a text, starting at a line boundary if possible. */
+export function tailOfText(text: string, maxBytes: number = MAX_OUTPUT_BYTES): string {
   const trimmed = text.trimEnd();
   const bytes = new TextEncoder().encode(trimmed);
-  if (bytes.length <= MAX_OUTPUT_BYTES) return trimmed;
-  const tail = new TextDecoder().decode(bytes.slice(-MAX_OUTPUT_BYTES));
+  if (bytes.length <= maxBytes) return trimmed;
+  const tail = new TextDecoder().decode(bytes.slice(-maxBytes));
   const newlineIndex = tail.indexOf("\n");
   return newlineIndex === -1 ? tail.replace(/^\uFFFD+/, "") : tail.slice(newlineIndex + 1);
 }

@@ -173,8 +173,14 @@ function planShutdown(
     };
   if (current !== undefined && current.exitInfo === undefined)
     return { run, operations: [readExitInfoOperation(taskId, current)], isConverged: false };
-  const { healthy: _, ...status } = run.status;
-  const changes = current?.exitCode === undefined ? { reason: "" } : { reason: "", exitCode: current.exitCode };
+  const { healthy, ...status } = run.status;
+  // The output of a task that did not become ready may tell why its update was rolled back.
+  const lastOutput = healthy === true ? "" : (current?.exitInfo?.lastOutput ?? "");
+  const changes = {
+    reason: "",
+    ...(current?.exitCode !== undefined && { exitCode: current.exitCode }),
+    ...(lastOutput !== "" && { lastOutput }),
+  };
   return { run: advanceRun({ ...run, status }, "shutdown", input.nowMs, changes), operations: [], isConverged: true };
 }
 
