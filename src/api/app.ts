@@ -1,6 +1,7 @@
 // Builds the HTTP API application: authentication and request limits run first, then the endpoint handlers. It opens no
 // sockets; serve.ts does that.
 
+import { unescape } from "node:querystring";
 import { OpenAPIHono } from "@hono/zod-openapi";
 import packageJson from "../../package.json" with { type: "json" };
 import { scopesOfToken } from "../auth/roles.ts";
@@ -49,6 +50,7 @@ import { volumeHandlers } from "./volumes/volumes.ts";
 import { watchHandlers } from "./watch.ts";
 import { ipv6Handlers } from "./ipv6.ts";
 import { logRetentionHandlers } from "./logs/log-retention.ts";
+import { PERSON_HEADER } from "../contract/constants.ts";
 
 const SOCKET_OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
 /** Paths that need no token. They reveal no cluster data. */
@@ -165,7 +167,7 @@ async function authenticate(
   { backend, options }: ApiDependencies,
   tokenCache: UserTokenCache,
 ): Promise<Actor> {
-  if (c.env.transport === "socket") return SOCKET_OWNER;
+  if (c.env.transport === "socket") return { ...SOCKET_OWNER, person: personOf(c) };
   if (PUBLIC_PATHS.includes(c.req.path)) return { id: "anybody", name: "anybody", scopes: [] };
   const token = /^Bearer ([\w.-]+)$/i.exec(c.req.header("authorization") ?? "")?.[1];
   if (token === undefined) throw invalidTokenError();
@@ -182,6 +184,12 @@ async function authenticate(
   // names cannot contain parentheses, so the suffix is unambiguous.
   const name = record.name === SOCKET_OWNER.name ? `${record.name} (token)` : record.name;
   return { id: record.id, name, scopes: scopesOfToken(record) };
+}
+
+/** An unusable name does not fail the request. */
+function personOf({ req }: ApiContext): string | undefined {
+  const person = unescape(req.header(PERSON_HEADER) ?? "");
+  return /^\P{C}{1,128}$/u.test(person) ? person : undefined;
 }
 
 type Issue = { readonly path: readonly PropertyKey[]; readonly message: string };

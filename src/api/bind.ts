@@ -232,7 +232,8 @@ export function mutate<Result>(
   command: Command<Result>,
   subject?: string,
 ): Promise<MutationResult<Result>> {
-  return deps.backend.mutate(withAudit(actor.name, action, command, subject));
+  const withPerson: Command<Result> = (state, context) => command(state, { ...context, person: actor.person });
+  return deps.backend.mutate(withAudit(actor.name, action, withPerson, subject));
 }
 
 /** Writes an audit entry for an action that does not run through `mutate`. */

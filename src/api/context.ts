@@ -13,6 +13,8 @@ export type Actor = {
   readonly id: TokenId | "socket" | "anybody";
   /** The name in the audit log: "socket", or the token's name. */
   readonly name: string;
+  /** Who uses the socket, as their client says. */
+  readonly person?: string | undefined;
   readonly scopes: readonly string[];
 };
 

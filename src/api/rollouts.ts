@@ -66,8 +66,10 @@ function rolloutDetailView({ state }: World, service: Service): RolloutDetailVie
     ({ id, serviceId, desired }) =>
       serviceId === service.id && desired === "running" && state.taskStatus.get(id)?.state === "running",
   );
+  const replacedBy = ({ replacedVersion }: ServiceVersion, index: number): ServiceVersion | undefined =>
+    replacedVersion === undefined ? versions[index - 1] : versions.find(({ version }) => version === replacedVersion);
   const views = versions.map((version, index) => ({
-    ...versionView(service, version, versions[index - 1]),
+    ...versionView(service, version, replacedBy(version, index)),
     running: runningTasks.filter(({ specVersion }) => specVersion === version.version).length,
   }));
   return {
@@ -135,6 +137,7 @@ function versionView(
     image: version.spec.template.container.image,
     ...optionalField("imageDigest", version.imageDigest),
     ...optionalField("by", version.createdBy),
+    ...optionalField("person", version.person),
     ...optionalField("reason", version.reason),
     ...optionalField("source", version.source),
     createdAt: toIsoTime(version.createdAtMs),

@@ -2,7 +2,7 @@
 // ssh://…, ssh+token://… or http(s)://…. A primary coordinator and its standby are given as a comma-separated list.
 
 import { accessSync, constants, existsSync } from "node:fs";
-import { homedir } from "node:os";
+import { homedir, hostname } from "node:os";
 import { dirname, join } from "node:path";
 import type { Duplex } from "node:stream";
 import packageJson from "../../package.json" with { type: "json" };
@@ -85,7 +85,12 @@ export async function connectTo(
 ): Promise<DavitClient> {
   const { createClient } = await import("../client/client.ts");
   const targets = await Promise.all([address].flat().map((each) => targetOf(each, env, savedToken)));
-  return createClient(targets, { userAgent: `davit/${packageJson.version}`, onWait });
+  return createClient(targets, { userAgent: `davit/${packageJson.version}`, person: personOf(env), onWait });
+}
+
+function personOf(env: Environment): string | undefined {
+  const user = env["SUDO_USER"] || env["USER"] || env["LOGNAME"];
+  return user ? `${user}@${hostname().split(".")[0]}` : undefined;
 }
 
 async function targetOf(

@@ -145,7 +145,7 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
   const rows = versions.map((version) => [
     `${isMarked(version) ? "*" : " "} ${version.version}`,
     `${formatAge(version.createdAt, nowMs)} ago`,
-    version.by === "socket" ? "local user" : (version.by ?? ""),
+    version.by === "socket" ? (version.person ?? "local user") : (version.by ?? ""),
     ...(hasCommits ? [describeSource(version)] : []),
     version.stable ? "stable" : "",
     outcomeOf(version),

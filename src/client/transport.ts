@@ -7,6 +7,7 @@ import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
 import { errorFromResponse, NoAnswerError } from "./response-errors.ts";
+import { PERSON_HEADER } from "../contract/constants.ts";
 
 /**
  * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a
@@ -36,6 +37,8 @@ export type ClientOptions = {
   readonly headersTimeoutMs?: number;
   /** Appears in the server's log and audit trail, for example "davit/1.2.3". */
   readonly userAgent?: string;
+  /** Who uses the client, such as "ann@laptop". It is not sent with a token, which has its own name. */
+  readonly person?: string | undefined;
   /** Called with a message for the user when a request waits for a primary (the active coordinator), or for a node. */
   readonly onWait?: ((message: string) => void) | undefined;
   /** How long a request waits for a node before `onWait` is called (default: 5 s). */
@@ -303,6 +306,7 @@ function headersOf(
   };
   headers["host"] = target.kind === "url" ? new URL(target.url).host : "localhost";
   const token = target.kind === "socket" ? undefined : target.token;
+  if (token === undefined && options.person !== undefined) headers[PERSON_HEADER] = encodeURI(options.person);
   if (token !== undefined) headers["authorization"] = `Bearer ${token}`;
   if (payload !== undefined) {
     headers["content-type"] = "application/json";

@@ -180,3 +180,6 @@ export const NODE_ROLES = ["manager", "worker"] as const;
 
 /** A stack records at most this many Git remotes of its project. Most checkouts have one or two. */
 export const MAX_PROJECT_REMOTES = 8;
+
+/** Names the person behind a request to the socket, URL-encoded. It is shown in histories, and grants nothing. */
+export const PERSON_HEADER = "davit-person";

@@ -52,13 +52,15 @@ const versionSchema = z.object({
   /** The digest that the tag in `image` was resolved to. */
   imageDigest: optional(text),
   by: optional(text),
+  /** If `by` is "socket": who used it, as their client says, such as "ann@laptop". */
+  person: optional(text),
   reason: optional(text),
   source: optional(versionSourceSchema),
   createdAt: timestamp,
   outcome: optional(z.object({ state: rolloutStateSchema, message: text, at: timestamp })),
   /** Set if a manual or automatic rollback has replaced this version. */
   wasRolledBack: optional(z.literal(true)),
-  /** The number of the previous stored version. `changes` lists how this version differs from that one. */
+  /** The version that this one replaced, if it is stored. `changes` lists how this version differs from that one. */
   comparedTo: optional(integer),
   changes: z.array(text),
 });

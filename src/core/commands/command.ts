@@ -26,6 +26,8 @@ export type CommandContext = {
   readonly hasStandby?: boolean;
   /** The sender of the request: "socket" for the local socket, otherwise the token's name. */
   readonly actor?: string;
+  /** Who uses the socket, as their client says. */
+  readonly person?: string | undefined;
   /** The Git commit that a deployment comes from. */
   readonly source?: VersionSource | undefined;
   /** True if the coordinator has a hook for ACME DNS challenges. */

@@ -77,6 +77,8 @@ export function versionRecord(
     stable: false,
     reason,
     ...optionalField("createdBy", context.actor),
+    ...optionalField("person", context.person),
+    ...optionalField("replacedVersion", current?.version),
     ...optionalField("source", context.source),
   };
 }

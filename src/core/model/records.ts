@@ -251,6 +251,10 @@ export type ServiceVersion = {
   /** `createdBy` is the user who created the version, and `reason` says why. Absent for versions from earlier releases. */
   readonly createdBy?: string;
   readonly reason?: string;
+  /** Who used the socket, if `createdBy` is "socket". */
+  readonly person?: string;
+  /** The service's version when this one was created. Earlier releases omit it. */
+  readonly replacedVersion?: number;
   /** The Git commit that the version was deployed from. */
   readonly source?: VersionSource;
   /** The state or result of the last rollout to this version. Written by the control loop. */
