@@ -106,7 +106,7 @@ describe("a rolling update", () => {
       { version: 1, isCurrent: false, by: "socket", reason: "created" },
     ]);
     const text = await cluster.coordinator.must(["rollout", "history", shop.web]);
-    expect(text).toMatch(/\* 2 .*local user .*stable +completed +image .*web:v1 → .*web:v2/);
+    expect(text).toMatch(/\* 2 .*(local user|\S+@\S+) .*stable +completed +image .*web:v1 → .*web:v2/);
     await shop.remove();
   });
 });
