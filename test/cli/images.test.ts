@@ -235,7 +235,7 @@ test("a preview deploy under an ordinary stack's name is refused before the buil
   expect((await run(["deploy", "--build", "--expires", "3d", "--name", "pr1", "--detach"])).code).toBe(0);
   await change("deploy", "--build");
   await change("stack", "rollback");
-  expect((await run(["deploy", "--dry-run"])).stderr).toContain("warning: web was rolled back");
+  expect((await run(["deploy", "--dry-run"])).stderr).toContain("because the newer image was rolled back");
 });
 
 test("an invalid tag, a missing secret or a token for another stack is reported before any build", async () => {

@@ -19,7 +19,7 @@ import {
 import { isProgram } from "../model/program.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { MissingImage, MissingItem } from "../model/restore.ts";
-import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
+import { type ServiceSpec, type StackSpec, withImage } from "../model/service-spec.ts";
 import { FOLDER_PLATFORM, sentFoldersOf, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
 import { type Command, type CommandOutcome, eventOf } from "./command.ts";
@@ -195,7 +195,7 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   const isOwnMissing = missing.some(({ stack }) => stack !== undefined);
   const stored = matches.find(({ stack }) => stack !== undefined) ?? (isOwnMissing ? undefined : matches[0]);
   const image = stored?.reference ?? imageOnlyOnNodes(state, action, spec, missing);
-  if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
+  if (image !== undefined) return withImage(spec, image);
   if (isClusterImage(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
     throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);

@@ -1,6 +1,7 @@
 // Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
 
 import { currentVersion } from "../facts/current-version.ts";
+import { findRolledBackVersion } from "../facts/rolled-back-images.ts";
 import { isGoodVersion, isRejected, phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
 import { optionalField } from "../model/optional-field.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
@@ -106,7 +107,7 @@ export function addVersion(
 
 /**
  * Returns the IDs of the versions beyond the history limit. Versions that have tasks or could be a rollback target are
- * kept.
+ * kept. So is the version that shows that an image was rolled back.
  */
 function versionsToDelete(state: State, service: Service, versions: readonly ServiceVersion[]): readonly string[] {
   const excessCount = versions.length + 1 - VERSION_HISTORY_LIMIT;
@@ -114,6 +115,7 @@ function versionsToDelete(state: State, service: Service, versions: readonly Ser
   const neededVersions = new Set<number | undefined>([
     service.version,
     service.previousVersion,
+    findRolledBackVersion(state, service)?.version,
     versions.findLast((version) => isGoodVersion(service, version))?.version,
   ]);
   const rollout = state.rollout.get(service.id);

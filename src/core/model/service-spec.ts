@@ -41,3 +41,7 @@ export function isNodeLocalVolume(volume: {
   const type = volume.driverOpts["type"] ?? "";
   return volume.driver === "local" && !type.startsWith("nfs") && type !== "cifs";
 }
+
+export function withImage(spec: ServiceSpec, image: string): ServiceSpec {
+  return { ...spec, template: { ...spec.template, container: { ...spec.template.container, image } } };
+}

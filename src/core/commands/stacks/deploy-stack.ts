@@ -6,7 +6,7 @@ import { specOf } from "../../facts/current-version.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { MissingItem } from "../../model/restore.ts";
-import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
+import { type ServiceSpec, type StackSpec, withImage } from "../../model/service-spec.ts";
 import type { DeployStepView } from "../../../contract/stacks.ts";
 import type { State } from "../../model/world.ts";
 import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
@@ -57,6 +57,7 @@ import {
   volumesFromBeforePreview,
   withoutOldDataOfKeptVolumes,
 } from "./deploy-volumes.ts";
+import { findKeptImage, keptImageWarnings } from "../../facts/rolled-back-images.ts";
 
 export type DeployResult = {
   readonly stack: string;
@@ -113,6 +114,7 @@ function deployScope(
       ...swappedVolumeWarnings(state, spec),
       ...missingStandbyWarnings(spec.services, context),
       ...patternTokenWarnings(state, spec, context),
+      ...keptImageWarnings(state, desired),
       ...deploy.warnings,
       ...protectionWarnings(state, outcome.changes, spec),
     ];
@@ -234,7 +236,10 @@ function resolveStack(
   checkRequestedSize(state, desired, context.limitedPattern);
   const spec = resolveFolderVolumes(state, desired, context.hash);
   checkAnonymousVolumeNames(state, spec, context.hash);
-  const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
+  const services = spec.services.map((service) => {
+    const kept = findKeptImage(state, service);
+    return kept === undefined ? withStoredImage(state, `deploy ${spec.name}`, service) : withImage(service, kept);
+  });
   context.noteSupplied?.(spec);
   context.authorizeStack?.({ ...spec, services }, secrets);
   checkStartable(state, `deploy ${spec.name}`, services);
