@@ -122,6 +122,7 @@ async function imageView(
     isCurrent: isTagged,
     isComplete: await hasAllBlobs(blobs, image),
     pushedAt: toIsoTime(pushedAtMs),
+    ...optionalField("build", image.build),
     services: usersOf(image),
   };
 }

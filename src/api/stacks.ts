@@ -86,7 +86,7 @@ function deployHandler(
     if (body.name !== name)
       throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
     requireStackAccess(deps, actor, "stack.deploy", name);
-    const { secrets = [], source, project, ...spec } = body;
+    const { secrets = [], source, project: _project, inputs: _inputs, ...spec } = body;
     const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
       spec,
       encryptSecrets(backend, `deploy ${name}`, secrets),
@@ -101,9 +101,7 @@ function deployHandler(
       withLifetime(
         spec,
         lifetimeOf(query.expiresIn),
-        withProject(name, project, (state, context) =>
-          deploy(state, { ...context, source, incompleteImages, isDryRun }),
-        ),
+        withProject(body, (state, context) => deploy(state, { ...context, source, incompleteImages, isDryRun })),
         existingData.map(({ volume }) => volume),
       ),
     );

@@ -5,6 +5,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, integerParam } from "./endpoint.ts";
 import type { Infer } from "./infer.ts";
+import { imageBuildSchema } from "./service-spec.ts";
 
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 const stack = optional(z.string().min(1).max(255));
@@ -29,6 +30,7 @@ const imageSchema = z
      */
     isComplete: z.boolean(),
     pushedAt: timestamp,
+    build: optional(imageBuildSchema),
     /** Names of the services whose current or earlier versions use the image. */
     services: z.array(text),
   })
@@ -62,7 +64,9 @@ export const putBlob = endpoint("PUT /v1/image-uploads/{digest}", {
 export const addImage = endpoint("POST /v1/images", {
   summary: "Registers an uploaded image under a name",
   access: "deploy",
-  body: z.strictObject({ name: z.string().max(1_024), config: digest, stack }).openapi("ImageRequest"),
+  body: z
+    .strictObject({ name: z.string().max(1_024), config: digest, stack, build: optional(imageBuildSchema) })
+    .openapi("ImageRequest"),
   answer: imageSchema,
 });
 

@@ -435,6 +435,25 @@ export const stackProjectSchema = z
 /** The project that a stack is deployed from. */
 export type StackProject = Infer<typeof stackProjectSchema>;
 
+export const imageBuildSchema = z
+  .strictObject({
+    source: optional(versionSourceSchema),
+    /** A hash of the Dockerfile and the files that it copies. Absent if the client could not read them. */
+    sourcesHash: optional(z.string().regex(/^[0-9a-f]{64}$/)),
+    /** Set if the image was built for `davit run`. */
+    isOneOff: optional(z.literal(true)),
+  })
+  .openapi("ImageBuild");
+/** What an image was built from. */
+export type ImageBuild = Infer<typeof imageBuildSchema>;
+
+export const stackInputsSchema = z.strictObject({
+  /** The images that were built and pushed to registries, each with its digest. A stored image has its own `build`. */
+  builds: optional(z.array(z.strictObject({ image: projectText, build: imageBuildSchema })).max(MAX_ITEMS)),
+});
+/** What a stack was deployed from, besides its Compose files. It is recorded with `project`, and changes no service. */
+export type StackInputs = Infer<typeof stackInputsSchema>;
+
 export const stackSpecSchema = z
   .strictObject({
     name: text,
@@ -446,12 +465,13 @@ export const stackSpecSchema = z
     /** The values of the stack's own secrets. Secrets that are not listed here must already exist. */
     secrets: optional(z.array(secretInputSchema).max(MAX_ITEMS)),
     /**
-     * The Git commit of the deployment. It is recorded in each service version that the deployment creates. A different
-     * commit alone never creates a new version.
+     * The Git commit of the deployment. It is recorded in each service version that the deployment creates, unless its
+     * image has its own commit. A different commit alone never creates a new version.
      */
     source: optional(versionSourceSchema),
     /** Recorded for the stack, so that clients can tell two projects with the same folder name apart. */
     project: optional(stackProjectSchema),
+    inputs: optional(stackInputsSchema),
   })
   .openapi("StackSpec");
 export type StackSpec = Infer<typeof stackSpecSchema>;

@@ -3,7 +3,7 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text, integer, timestamp } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
-import { stackProjectSchema, stackSpecSchema } from "./service-spec.ts";
+import { stackInputsSchema, stackProjectSchema, stackSpecSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
 import type { Infer } from "./infer.ts";
@@ -60,6 +60,11 @@ export type DeployView = Infer<typeof deploySchema>;
 /** One step of a deploy, as text and as data. A dry run lists exactly the steps that the deploy will emit as events. */
 export type DeployStepView = DeployView["steps"][number];
 
+const recordedProjectSchema = z
+  .object({ ...stackProjectSchema.shape, inputs: optional(stackInputsSchema) })
+  .openapi("RecordedProject");
+export type RecordedProjectView = Infer<typeof recordedProjectSchema>;
+
 const params = z.object({ name: z.string().min(1).max(255) });
 
 export const listStacks = endpoint("GET /v1/stacks", {
@@ -81,7 +86,7 @@ export const getStack = endpoint("GET /v1/stacks/{name}", {
 export const getStackProject = endpoint("GET /v1/stacks/{name}/project", {
   summary: "The project that a stack was deployed from",
   access: "read",
-  answer: stackProjectSchema,
+  answer: recordedProjectSchema,
   params,
 });
 

@@ -199,8 +199,10 @@ test("a service with a build section but no image needs --build on its first dep
   expect((await run(["deploy", "--build", "--detach"])).code).toBe(0);
   expect(await imageIn("shop")).toMatch(/^davit.invalid\/shop_web:latest-/);
   expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
-  expect(readFileSync(join(cwd, "calls"), "utf8")).toBe(
-    `build --tag shop_web:latest --platform linux/amd64 ${cwd}\nsave -- shop_web:latest\n`,
+  expect(readFileSync(join(cwd, "calls"), "utf8")).toMatch(
+    new RegExp(
+      `^build --tag shop_web:latest --tag (\\S+) --platform linux/amd64 ${cwd}\nsave -- \\1\nrmi --no-prune \\1\n$`,
+    ),
   );
 });
 
@@ -216,7 +218,7 @@ async function buildingUser(compose: string) {
 }
 
 test("if one build fails, all image names keep pointing to their old images, so the next deployment without --build changes nothing", async () => {
-  const { run, write, cwd } = await buildingUser("services: {web: {build: .}, worker: {build: .}}");
+  const { run, write, cwd } = await buildingUser("services: {web: {build: .}, worker: {build: {target: worker}}}");
   expect((await run(["deploy", "--build", "--detach"])).code).toBe(0);
   await write(version("b"));
   writeFileSync(join(cwd, "broken-shop_worker:latest"), "");
@@ -360,7 +362,9 @@ test("when an image is both stored in the cluster and pushed to a registry under
 test("an image that is pushed to a registry is built for the nodes' platform and without attestations, which would change its digest on every build", async () => {
   const { build, cwd } = await registryUser();
   await build("a");
-  expect(readFileSync(join(cwd, "calls"), "utf8")).toContain(`1 build --tag ${TAG} --platform linux/amd64 ${cwd}\n`);
+  expect(readFileSync(join(cwd, "calls"), "utf8")).toMatch(
+    new RegExp(`1 build --tag ${TAG} --tag \\S+ --platform linux/amd64 ${cwd}\n`),
+  );
 });
 
 test("when docker push prints no digest, `deploy --build` warns and deploys the image by its tag", async () => {

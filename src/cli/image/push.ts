@@ -48,7 +48,16 @@ async function uploadImages(
   return await uploadArchive(context, source, streamFile(resolve(context.cwd, source)), options);
 }
 
-export async function uploadLocalImage(
+/** Uploads the image that this machine's Docker has under `tag`. */
+export async function uploadBuiltImage(
+  context: CliContext,
+  tag: string,
+  options: Required<PushOptions>,
+): Promise<readonly UploadedImage[]> {
+  return await uploadArchive(context, options.name, streamDockerSave(context, tag), options);
+}
+
+async function uploadLocalImage(
   context: CliContext,
   image: string,
   options: PushOptions,

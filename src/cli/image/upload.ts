@@ -24,7 +24,7 @@ const PROGRESS_INTERVAL_MS = { terminal: 200, log: 10_000 } as const;
 export type PushedImage = ImageView & { readonly sentBytes: number };
 type Target = { readonly name: string; readonly stack?: string };
 /** An image whose layers have been uploaded to the coordinator, but which has not been given its name yet. */
-export type UploadedImage = Target & { readonly config: string; readonly sentBytes: number };
+export type UploadedImage = Target & Pick<ImageView, "build"> & { readonly config: string; readonly sentBytes: number };
 
 /**
  * Assigns the names to the uploaded images. Call it after all uploads, so that if one upload fails, every name still

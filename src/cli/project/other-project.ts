@@ -4,6 +4,7 @@
 import { basename, dirname } from "node:path";
 import type { DavitClient } from "../../client/types.ts";
 import type { StackProject } from "../../contract/service-spec.ts";
+import type { RecordedProjectView } from "../../contract/stacks.ts";
 import {
   type DeployedStack,
   findProjectDifference,
@@ -160,7 +161,7 @@ async function readDeployedStack(client: DavitClient, stack: string): Promise<De
 }
 
 /** An older coordinator lacks the endpoint, and so gives the same answer as for a stack without a record. */
-export async function findRecordedProject(client: DavitClient, name: string): Promise<StackProject | undefined> {
+export async function findRecordedProject(client: DavitClient, name: string): Promise<RecordedProjectView | undefined> {
   return await client("GET /v1/stacks/{name}/project", { name }).catch(ignoreNotFound);
 }
 

@@ -53,7 +53,11 @@ async function uploadComposeService(
   if (!compose.stack.services.some((service) => service.name === name)) return undefined;
   const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
   const selected = withOnlyServices(compose, [shortName]);
-  const stack = await buildImages(context, selected.stack, selected.builds, { build: flags.build, dryRun: false });
+  const stack = await buildImages(context, selected.stack, selected.builds, {
+    build: flags.build,
+    dryRun: false,
+    isOneOff: true,
+  });
   await uploadFolders(context, stack, selected.folders, false);
   const body = { ...stack, secrets: await readSecrets(context, selected.secrets) };
   const client = await context.client();

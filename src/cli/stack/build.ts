@@ -1,15 +1,16 @@
 // Implements `davit deploy --build`: builds images with this machine's docker command, and uploads them to the cluster
 // or pushes them to their registry. If an image cannot be built or sent, nothing is deployed.
 
-import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { listIfSupported } from "../../client/client.ts";
 import type { BuildSpec } from "../../compose/spec/build.ts";
 import type { ImageView } from "../../contract/images.ts";
+import type { ImageBuild } from "../../contract/service-spec.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { VersionView } from "../../contract/system.ts";
 import { parseImageName } from "../../core/commands/images.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { supports } from "../../core/model/features.ts";
 import {
   isClusterImage,
   referenceHasName,
@@ -17,30 +18,41 @@ import {
   withShortDigest,
   splitDigest,
 } from "../../core/model/image.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
+import { type StackSpec, withImage } from "../../core/model/service-spec.ts";
 import { matchesStack, otherStackError } from "../../core/model/stack-name.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
+import { deployedDigest } from "./pushed-digests.ts";
+import type { UploadedImage } from "../image/upload.ts";
+import { buildImage, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
+import { readGitSource } from "./git-source.ts";
+import { hashSources } from "./sources-hash.ts";
+import { findOneOffImages } from "./stale-images.ts";
 
-type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
+type BuildFlags = { readonly build: boolean; readonly dryRun: boolean; readonly isOneOff?: true };
 
 type BuildResults = {
-  /** Maps each image name in the Compose file to the reference that the service's specification should use. */
+  /** Maps each normalized image name of the Compose file to the reference that the service's specification should use. */
   readonly referencesByName: ReadonlyMap<string, string>;
   /**
    * The digests of the images pushed to registries, by normalized name. A digest is undefined if docker printed none.
    */
   readonly pushedDigests: ReadonlyMap<string, string | undefined>;
+  /** What the images in registries were built from, by digest. */
+  readonly buildsByDigest?: ReadonlyMap<string, ImageBuild>;
 };
+
+type ClusterImages = {
+  readonly deployedServices: readonly ServiceView[];
+  readonly isStored: (image: string) => boolean;
+  /** The names whose newest image was built only for `davit run`. */
+  readonly oneOffNames: ReadonlySet<string> | undefined;
+};
+
+/** One run of `docker build`, for all services whose builds differ only in their names. */
+type BuiltImage = { readonly specs: readonly BuildSpec[]; readonly privateTag: string; readonly build: ImageBuild };
 
 /** A placeholder digest for dry runs, which build nothing. It makes the plan show the image as changed. */
 const UNBUILT_DIGEST = `sha256:${"0".repeat(64)}`;
-
-/**
- * Disables BuildKit's default attestations. They contain the build time, so each build of the same sources would get a
- * different digest.
- */
-const REPRODUCIBLE_BUILD_ENV = { BUILDX_NO_DEFAULT_ATTESTATIONS: "1" } as const;
 
 /**
  * Builds the images, and returns the stack with references to exactly those builds. Without --build it builds nothing,
@@ -54,7 +66,8 @@ export async function buildImages(
 ): Promise<StackSpec> {
   if (builds.length === 0) return stack;
   const client = await context.client();
-  checkMayDeploy(await client("GET /v1/version"), stack.name);
+  const coordinator = await client("GET /v1/version");
+  checkMayDeploy(coordinator, stack.name);
   const storedImages = (await listIfSupported(client("GET /v1/images"))).filter(
     (image) => image.isCurrent && (image.stack ?? stack.name) === stack.name,
   );
@@ -63,7 +76,10 @@ export async function buildImages(
   for (const spec of builds) {
     const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
     if (flags.build) checkBuild(spec, isStored(spec.image));
-    else if (wouldUndoRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec))
+    else if (
+      !supports(coordinator, "stackInputs") &&
+      wouldUndoRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec)
+    )
       printInfo(
         context,
         `warning: ${spec.service} was rolled back, but this uses the image that was last uploaded to the cluster; use --build to build it again`,
@@ -77,11 +93,25 @@ export async function buildImages(
       );
   }
   const noBuilds: BuildResults = { referencesByName: new Map(), pushedDigests: new Map() };
-  const { referencesByName, pushedDigests } = !flags.build
+  const results = !flags.build
     ? noBuilds
     : flags.dryRun
       ? dryRunBuilds(context, builds)
-      : await buildAndSend(context, stack.name, builds);
+      : await buildAndSend(context, stack.name, builds, flags);
+  const oneOffNames = flags.build || flags.isOneOff ? undefined : findOneOffImages(builds, storedImages);
+  const resolveImage = createImageResolver(builds, results, { deployedServices, isStored, oneOffNames });
+  const services = stack.services.map((spec) =>
+    withImage(spec, resolveImage(spec.name, spec.template.container.image)),
+  );
+  return withPushedBuilds({ ...stack, services }, flags.isOneOff ? undefined : results.buildsByDigest);
+}
+
+/** Returns the function that turns a service's image in the Compose file into the image to deploy. */
+function createImageResolver(
+  builds: readonly BuildSpec[],
+  { referencesByName, pushedDigests }: BuildResults,
+  { deployedServices, isStored, oneOffNames }: ClusterImages,
+): (service: string, image: string) => string {
   // Images stored in the cluster need no digest here, because the coordinator resolves their names.
   const registryImages = new Set(
     builds
@@ -89,19 +119,23 @@ export async function buildImages(
       .filter((name) => !isStored(name))
       .map(normalizeImageName),
   );
-  const resolveImage = (service: string, image: string): string => {
+  return (service: string, image: string): string => {
     const name = normalizeImageName(image);
+    const deployed = deployedServices.find((candidate) => candidate.name === service)?.image ?? "";
+    if (oneOffNames?.has(name) === true && referenceHasName(deployed, name)) return deployed;
     if (!registryImages.has(name) || splitDigest(image).digest !== undefined)
-      return referencesByName.get(image) ?? image;
+      return referencesByName.get(name) ?? image;
     const digest = pushedDigests.has(name) ? pushedDigests.get(name) : deployedDigest(deployedServices, service, image);
     return digest === undefined ? image : `${image}@${digest}`;
   };
-  const services = stack.services.map((service) => {
-    const { container } = service.template;
-    const image = resolveImage(service.name, container.image);
-    return { ...service, template: { ...service.template, container: { ...container, image } } };
+}
+
+function withPushedBuilds(stack: StackSpec, buildsByDigest: BuildResults["buildsByDigest"]): StackSpec {
+  const builds = stack.services.flatMap(({ template: { container } }) => {
+    const build = buildsByDigest?.get(splitDigest(container.image).digest ?? "");
+    return build === undefined ? [] : { image: container.image, build };
   });
-  return { ...stack, services };
+  return builds.length === 0 ? stack : { ...stack, inputs: { ...stack.inputs, builds } };
 }
 
 /** The coordinator would refuse only after the build, and after a push that has moved the image's tag in its registry. */
@@ -134,8 +168,8 @@ function runsStoredImage(services: readonly { readonly image: string }[], { imag
 }
 
 /**
- * Whether deploying without --build would undo a rollback of the service. A rollback does not change which stored image
- * a name refers to. So the name may still refer to the image that the service was rolled back from.
+ * Whether deploying without --build would undo a rollback of the service, which an older coordinator does not prevent.
+ * The name may still refer to the image that the service was rolled back from.
  */
 function wouldUndoRollback(
   services: readonly ServiceView[],
@@ -158,11 +192,7 @@ function reportExistingImage(
   isStored: boolean,
   currentDigest: string | undefined,
 ): void {
-  if (isStored)
-    printInfo(
-      context,
-      `${service}: uses the image that was last uploaded to the cluster; use --build to build it again`,
-    );
+  if (isStored) printInfo(context, `${service}: uses an image that the cluster has; use --build to build it again`);
   else if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
       hint: "run the same command with --build",
@@ -210,7 +240,9 @@ function dryRunBuilds(context: CliContext, builds: readonly BuildSpec[]): BuildR
     );
   }
   return {
-    referencesByName: new Map(builds.map((spec) => [spec.image, `${localNameOf(spec)}@${UNBUILT_DIGEST}`])),
+    referencesByName: new Map(
+      builds.map((spec) => [normalizeImageName(spec.image), `${localNameOf(spec)}@${UNBUILT_DIGEST}`]),
+    ),
     pushedDigests: new Map(builds.flatMap(registryNames).map((name) => [normalizeImageName(name), UNBUILT_DIGEST])),
   };
 }
@@ -224,156 +256,81 @@ export function describeUnbuiltImages(description: string): string {
  * Builds and uploads all images. The image names in the cluster move to the new images only after every build and
  * upload has succeeded. So a failure leaves no mix of old and new images.
  */
-async function buildAndSend(context: CliContext, stack: string, builds: readonly BuildSpec[]): Promise<BuildResults> {
-  const { nodesByPlatformForPush, describePushedImage, nodesByPlatform, uploadLocalImage } =
-    await import("../image/push.ts");
-  const { tagImages } = await import("../image/upload.ts");
-  const clusterBuilds = builds.filter(({ image }) => !isRegistryImage(image));
-  const platforms = [...(await (clusterBuilds.length > 0 ? nodesByPlatformForPush : nodesByPlatform)(context)).keys()];
+async function buildAndSend(
+  context: CliContext,
+  stack: string,
+  builds: readonly BuildSpec[],
+  flags: BuildFlags,
+): Promise<BuildResults> {
+  const { nodesByPlatformForPush, nodesByPlatform } = await import("../image/push.ts");
+  const needsUpload = builds.some(({ image }) => !isRegistryImage(image));
+  const platforms = [...(await (needsUpload ? nodesByPlatformForPush : nodesByPlatform)(context)).keys()];
   const client = await context.client();
   // Check permissions before building: this empty upload fails if the token may not deploy this stack.
   await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
-  for (const spec of builds) await build(context, spec, platforms);
-  const uploads = [];
-  for (const spec of clusterBuilds) uploads.push(...(await uploadLocalImage(context, localNameOf(spec), { stack })));
-  const pushedDigests = new Map<string, string | undefined>();
-  for (const spec of builds)
-    for (const name of registryNames(spec))
-      pushedDigests.set(normalizeImageName(name), await pushToRegistry(context, spec.service, name));
-  const uploadedImages = await tagImages(context, uploads);
-  const referencesByName = new Map<string, string>();
-  for (const spec of clusterBuilds) {
-    const uploadedImage = uploadedImages.findLast(({ name }) => name === localNameOf(spec));
-    if (uploadedImage === undefined) continue;
-    printInfo(context, `${spec.service}: ${describePushedImage(uploadedImage)}`);
-    referencesByName.set(spec.image, uploadedImage.reference);
-  }
-  return { referencesByName, pushedDigests };
-}
-
-async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readonly string[]): Promise<void> {
-  const { service } = spec;
-  const image = localNameOf(spec);
-  // Build for the nodes' platform. This machine may have a different architecture, and its default image would not run
-  // on any node.
-  const platform = spec.platform ?? (nodePlatforms.length === 1 ? nodePlatforms[0] : undefined);
-  if (platform === undefined && nodePlatforms.length > 1)
-    printInfo(
-      context,
-      `warning: ${service}: the nodes are ${nodePlatforms.join(" and ")}, but the image is built for one platform; choose it with the service's 'platform' key`,
-    );
-  printInfo(context, `${service}: building ${image}`);
-  const argv = renderBuildArguments({ ...spec, image, ...(platform === undefined ? {} : { platform }) });
-  // A non-default builder may leave the result only in its build cache. Without --load, an older local image would be
-  // uploaded.
-  const loadFlag = (context.env["BUILDX_BUILDER"] ?? "") === "" ? [] : ["--load"];
-  const env = { ...context.env, ...buildEnvironment(spec) };
-  await runDocker({ ...context, env }, "build", service, argv.toSpliced(1, 0, ...loadFlag), spec.dockerfileInline);
-}
-
-/**
- * Returns the environment variables for a build that uses secrets or SSH. Such builds need BuildKit, which is off by
- * default before Docker 23. Secret values are passed explicitly, because they may come from .env instead of the shell.
- */
-function buildEnvironment({ secrets, ssh }: BuildSpec): Readonly<Record<string, string>> {
-  if (secrets.length + ssh.length === 0) return {};
-  const variables = secrets.flatMap((secret) =>
-    "file" in secret ? [] : [[secret.variable, secret.value ?? ""] as const],
-  );
-  return { ...Object.fromEntries(variables), DOCKER_BUILDKIT: "1" };
-}
-
-/** Pushes an image and returns its digest. Other programs installed as `docker` may print no digest. */
-async function pushToRegistry(context: CliContext, service: string, name: string): Promise<string | undefined> {
-  printInfo(context, `${service}: pushing ${name}`);
-  const digest = parsePushedDigest(await runDocker(context, "push", service, ["push", name]));
-  if (digest === undefined)
-    printInfo(
-      context,
-      `warning: ${service}: docker push printed no digest for ${name}, so davit deploys the tag, and nodes may keep running an older image; give each build a new tag`,
-    );
-  return digest;
-}
-
-/** Returns the arguments for `docker build`. An inline Dockerfile is passed on standard input. Pure. */
-export function renderBuildArguments(spec: BuildSpec): readonly string[] {
-  const { image, tags, dockerfile, dockerfileInline, args, labels, extraHosts, cacheFrom } = spec;
-  const file = dockerfileInline === undefined ? dockerfilePath(spec.context, dockerfile) : "-";
-  const flag = (name: string, value: string | number | undefined): readonly string[] =>
-    value === undefined ? [] : [`--${name}`, String(value)];
-  return [
-    "build",
-    ...[image, ...tags].flatMap((tag) => ["--tag", tag]),
-    ...flag("file", file),
-    ...Object.entries(args).flatMap(([name, value]) => ["--build-arg", `${name}=${value}`]),
-    ...Object.entries(labels).flatMap(([name, value]) => ["--label", `${name}=${value}`]),
-    ...extraHosts.flatMap((host) => ["--add-host", host]),
-    ...cacheFrom.flatMap((name) => ["--cache-from", name]),
-    ...spec.secrets.flatMap((secret) => [
-      "--secret",
-      `id=${secret.id},${"file" in secret ? `src=${secret.file}` : `env=${secret.variable}`}`,
-    ]),
-    ...spec.ssh.flatMap((agent) => ["--ssh", agent]),
-    ...flag("target", spec.target),
-    ...flag("network", spec.network),
-    ...flag("platform", spec.platform),
-    ...flag("shm-size", spec.shmSizeBytes),
-    ...(spec.noCache ? ["--no-cache"] : []),
-    ...(spec.pull ? ["--pull"] : []),
-    spec.context,
-  ];
-}
-
-/**
- * Returns the Dockerfile's path for `docker build`. In Compose, the path is relative to the build context. For
- * `docker build`, it is relative to the current directory.
- */
-function dockerfilePath(buildContext: string, dockerfile: string | undefined): string | undefined {
-  if (dockerfile === undefined || dockerfile.startsWith("/") || !buildContext.startsWith("/")) return dockerfile;
-  return `${buildContext}/${dockerfile}`;
-}
-
-/**
- * Runs `docker` and sends its output to standard error, because standard output is reserved for the plan. For a push,
- * it resolves with the standard output of `docker`. Rejects with `engine_failed` unless `docker` exits with 0.
- */
-function runDocker(
-  context: CliContext,
-  action: "build" | "push",
-  service: string,
-  argv: readonly string[],
-  input?: string,
-): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const fail = (reason: string, hint: string): void =>
-      reject(new DavitError("engine_failed", `cannot ${action} ${service}: ${reason}; nothing was deployed`, { hint }));
-    const child = spawn("docker", [...argv], {
-      cwd: context.cwd,
-      env: { ...REPRODUCIBLE_BUILD_ENV, ...context.env },
-      stdio: [input === undefined ? "ignore" : "pipe", action === "push" ? "pipe" : 2, 2],
-    });
-    let output = "";
-    child.stdout?.setEncoding("utf8").on("data", (text: string) => {
-      output += text;
-      context.process.stderr.write(text);
-    });
-    child.on("error", (error) => {
-      const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-      fail(
-        isMissing ? "the docker command is not installed on this machine" : reasonOf(error),
-        isMissing ? "install it, or build and push the image elsewhere and leave out --build" : "see the error above",
+  const groups = Map.groupBy(builds, (spec) => JSON.stringify({ ...spec, service: "", image: "", tags: [] }));
+  const built: BuiltImage[] = [];
+  try {
+    for (const specs of groups.values()) {
+      const [first] = specs;
+      if (first === undefined) continue;
+      const [privateTag, build] = [newPrivateTag(), await describeBuild(context, first, flags)];
+      const [image = "", ...tags] = new Set(specs.flatMap((spec) => [localNameOf(spec), ...spec.tags]));
+      const service = specs.map((spec) => spec.service).join(", ");
+      await buildImage(context, { ...first, service, image, tags: [...tags, privateTag] }, platforms);
+      built.push({ specs, privateTag, build });
+    }
+    return await send(context, stack, built);
+  } finally {
+    if (built.length > 0)
+      await removePrivateTags(
+        context,
+        built.map(({ privateTag }) => privateTag),
       );
-    });
-    child.on("close", (code, signal) => {
-      if (code === 0) resolve(output);
-      else
-        fail(
-          `docker ${argv[0] ?? ""} ended with ${code === null ? `signal ${signal}` : `code ${code}`}`,
-          "see its output above",
-        );
-    });
-    // Ignore write errors: if docker exits before reading all input, its exit code reports the failure.
-    child.stdin?.on("error", () => {});
-    child.stdin?.end(input);
-  });
+  }
+}
+
+/** Call it before the build, because the user may go on editing. */
+async function describeBuild(context: CliContext, spec: BuildSpec, { isOneOff }: BuildFlags): Promise<ImageBuild> {
+  const [source, sourcesHash] = [await readGitSource(context, spec.context), hashSources(spec)];
+  return { ...(source && { source }), ...(sourcesHash && { sourcesHash }), ...(isOneOff && { isOneOff }) };
+}
+
+async function send(context: CliContext, stack: string, built: readonly BuiltImage[]): Promise<BuildResults> {
+  const { describePushedImage } = await import("../image/push.ts");
+  const { tagImages } = await import("../image/upload.ts");
+  const uploads: UploadedImage[] = [];
+  for (const image of built) uploads.push(...(await upload(context, stack, image)));
+  const pushedDigests = new Map<string, string | undefined>();
+  const buildsByDigest = new Map<string, ImageBuild>();
+  for (const { specs, privateTag, build } of built)
+    for (const spec of specs)
+      for (const name of registryNames(spec)) {
+        const digest = await pushToRegistry(context, spec.service, privateTag, name);
+        pushedDigests.set(normalizeImageName(name), digest);
+        if (digest !== undefined) buildsByDigest.set(digest, build);
+      }
+  const images = await tagImages(context, uploads);
+  for (const spec of built.flatMap(({ specs }) => specs)) {
+    const image = images.findLast(({ name }) => name === localNameOf(spec));
+    if (image !== undefined) printInfo(context, `${spec.service}: ${describePushedImage(image)}`);
+  }
+  const referencesByName = new Map(images.map(({ name, reference }) => [name, reference]));
+  return { referencesByName, pushedDigests, buildsByDigest };
+}
+
+/** Reads and sends the image once, and returns an entry for each of its names in the cluster. */
+async function upload(
+  context: CliContext,
+  stack: string,
+  { specs, privateTag, build }: BuiltImage,
+): Promise<readonly UploadedImage[]> {
+  const { uploadBuiltImage } = await import("../image/push.ts");
+  const [name, ...otherNames] = new Set(specs.filter(({ image }) => !isRegistryImage(image)).map(localNameOf));
+  if (name === undefined) return [];
+  const client = await context.client();
+  const recordsBuilds = supports(await client("GET /v1/version"), "stackInputs");
+  return (await uploadBuiltImage(context, privateTag, { name, stack }))
+    .map((image) => (recordsBuilds ? { ...image, build } : image))
+    .flatMap((image) => [image, ...otherNames.map((other) => ({ ...image, name: other, sentBytes: 0 }))]);
 }

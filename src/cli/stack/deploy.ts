@@ -46,6 +46,7 @@ import { warnOfInactiveProfiles } from "./inactive-profiles.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { isAnyAddress } from "../../core/model/published-port.ts";
+import { warnOfStaleImages } from "./stale-images.ts";
 
 type DeployFlags = ComposeFlags &
   WaitFlags & {
@@ -115,6 +116,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     // permanent stack's image names to the new images.
     if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(this), true);
     await buildAndDeploy(this, flags.dryRun);
+    // The deployment has succeeded, so a failure of this check must not fail the command.
+    if (!flags.build) await warnOfStaleImages(this, loadedStack, builds).catch(() => undefined);
   },
 });
 

@@ -10,8 +10,10 @@ import { isProgram } from "../../core/model/program.ts";
 export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
   await requireProgramSupport(client, spec);
   const coordinator = await client("GET /v1/version");
-  if (supports(coordinator, "projects")) return spec;
-  const { project: _project, ...stack } = spec;
+  if (supports(coordinator, "stackInputs")) return spec;
+  const { inputs: _inputs, ...withoutInputs } = spec;
+  if (supports(coordinator, "projects")) return withoutInputs;
+  const { project: _project, ...stack } = withoutInputs;
   if (supports(coordinator, "previews")) return stack;
   const { source: _source, ...withoutSource } = stack;
   if (supports(coordinator, "exposedPorts")) return withoutSource;

@@ -1,7 +1,7 @@
 // Defines commands. A command is a pure function that maps the committed state to the changes for one request, or
 // throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
-import type { VersionSource } from "../../contract/service-spec.ts";
+import type { StackInputs, VersionSource } from "../../contract/service-spec.ts";
 import type { NextRunTime } from "../model/job.ts";
 import type { IdSource, NodeId } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../model/records.ts";
@@ -30,6 +30,8 @@ export type CommandContext = {
   readonly person?: string | undefined;
   /** The Git commit that a deployment comes from. */
   readonly source?: VersionSource | undefined;
+  /** The images that a deployment has pushed to registries. */
+  readonly builds?: StackInputs["builds"];
   /** True if the coordinator has a hook for ACME DNS challenges. */
   readonly hasDnsHook?: boolean;
   /**

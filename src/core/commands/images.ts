@@ -16,6 +16,7 @@ import {
   shortReference,
   type StoredImage,
 } from "../model/image.ts";
+import { optionalField } from "../model/optional-field.ts";
 import { isProgram } from "../model/program.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { MissingImage, MissingItem } from "../model/restore.ts";
@@ -51,7 +52,10 @@ export function parseImageName(text: string): string {
  * Records an image whose blobs are already stored. The given name refers to this image from now on. An image is tagged
  * (`isTagged`) as long as its name refers to it.
  */
-export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
+export function addImage(
+  { name: rawName, stack, build }: ImageSelector & Pick<StoredImage, "build">,
+  content: ImageContent,
+): Command<StoredImage> {
   return (state, { hash, nowMs, isConfined }) => {
     const name = parseImageName(rawName);
     // Such an image would replace the code of every function or program that an admin deploys in the stack.
@@ -74,12 +78,20 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
       digest,
       isTagged: true,
       pushedAtMs: nowMs,
+      ...optionalField("build", build ?? earlierBuildOf(state.image.get(id))),
       ...(isConfined === true && { isFromConfinedToken: true as const }),
     };
     changeSet.addChange(putImage(image));
     changeSet.addEvent(imageEvent("image.pushed", image, "pushed"));
     return withMissingItemsResolved(state, (item) => isReplacedBy(state, item, image), changeSet.finish(image));
   };
+}
+
+/** An image that is pushed again keeps its commit. The push is meant for deployments, even if the build was not. */
+function earlierBuildOf(image: StoredImage | undefined): StoredImage["build"] {
+  if (image?.build === undefined) return undefined;
+  const { isOneOff: _isOneOff, ...build } = image.build;
+  return build;
 }
 
 /**

@@ -8,7 +8,7 @@ import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
-import { type State, versionKey } from "../model/world.ts";
+import { findCluster, type State, versionKey } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
 import type { ChangeSet } from "./change-set.ts";
 import { nextImageDigest, nextTemplateHash } from "./image-digests.ts";
@@ -84,6 +84,25 @@ export function versionRecord(
   };
 }
 
+/** Gives a new version the commit of its image. The commit of the deployment may never have been built. */
+export function withSourceOfImage(
+  state: State,
+  { stack, template }: ServiceSpec,
+  context: CommandContext,
+): CommandContext {
+  const { image } = template.container;
+  const stored = state.image.get(`${stack}/${image}`) ?? state.image.get(`/${image}`);
+  const recorded = findCluster(state)?.stackProjects?.find((entry) => entry.stack === stack)?.inputs?.builds ?? [];
+  const build = stored?.build ?? [...(context.builds ?? []), ...recorded].find((entry) => entry.image === image)?.build;
+  if (build !== undefined) return { ...context, source: build.source };
+  if (stored === undefined) return context;
+  // An image that davit has not built keeps the commit of its first deployment.
+  const [first] = [...state.serviceVersion.values()]
+    .filter(({ spec }) => spec.stack === stack && spec.template.container.image === image)
+    .sort((a, b) => a.createdAtMs - b.createdAtMs);
+  return { ...context, source: (first ?? context).source };
+}
+
 /** Adds the next version and deletes old ones. The caller must update `Service` in the same commit. */
 export function addVersion(
   state: State,
@@ -95,7 +114,8 @@ export function addVersion(
   isRestart: boolean,
 ): ServiceVersion {
   const versions = versionsOf(state, service.id);
-  const record = versionRecord(service.id, (versions.at(-1)?.version ?? service.version) + 1, spec, reason, context, {
+  const number = (versions.at(-1)?.version ?? service.version) + 1;
+  const record = versionRecord(service.id, number, spec, reason, withSourceOfImage(state, spec, context), {
     current: currentVersion(state, service),
     isForced: isRestart,
   });

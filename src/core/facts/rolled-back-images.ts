@@ -15,11 +15,13 @@ export function findRolledBackVersion(state: State, service: Service): ServiceVe
   const named = [...state.image.values()].filter(({ isTagged, name }) => isTagged && referenceHasName(running, name));
   const latest = named.find(({ stack }) => stack === service.stack) ?? named.find(({ stack }) => stack === undefined);
   if (latest === undefined || latest.reference === running) return undefined;
+  // A build for `davit run`, perhaps to study the crash, is no request to deploy the image again.
+  const offeredAtMs = latest.build?.isOneOff === true ? 0 : latest.pushedAtMs;
   return [...state.serviceVersion.values()].find(
     (version) =>
       version.serviceId === service.id &&
       version.spec.template.container.image === latest.reference &&
-      (rolledBackAtMs(service, version) ?? -Infinity) >= latest.pushedAtMs,
+      (rolledBackAtMs(service, version) ?? -Infinity) >= offeredAtMs,
   );
 }
 

@@ -55,6 +55,8 @@ export const FIRST_PROTOCOL = {
   trustedProxies: 9,
   /** Agents check the volumes of local files for writes, and give them the files of a task's version. */
   sentFiles: 10,
+  /** The coordinator records the sources of images and the env files of stacks, and keeps rolled-back images out. */
+  stackInputs: 10,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -2,6 +2,8 @@
 // may give that name to another image. Services use the image's reference instead: a longer name that contains the
 // manifest's digest, and so always means the same content. Pure.
 
+import type { ImageBuild } from "../../contract/service-spec.ts";
+
 /**
  * The prefix of references to stored images. This host cannot exist (RFC 6761), so no engine ever pulls these images
  * from a registry.
@@ -44,6 +46,8 @@ export type StoredImage = ImageContent & {
   /** False once the name has been reassigned or removed. */
   readonly isTagged: boolean;
   readonly pushedAtMs: number;
+  /** Set if davit has built the image. */
+  readonly build?: ImageBuild;
   /** Set if a confined token has pushed the image. */
   readonly isFromConfinedToken?: true;
   /**

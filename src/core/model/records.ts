@@ -5,7 +5,7 @@
 
 import type { IngressSpec, TrustedProxies } from "./ingress.ts";
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
-import type { StackProject, VersionSource } from "../../contract/service-spec.ts";
+import type { StackInputs, StackProject, VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
@@ -111,7 +111,11 @@ export type Cluster = {
   /** What an admin allows confined tokens to use in each stack. Sorted by stack. */
   readonly stackGrants?: readonly StackGrants[];
   /** The projects that stacks were deployed from. The entry of a removed stack stays until the next deployment. */
-  readonly stackProjects?: readonly { readonly stack: string; readonly project: StackProject }[];
+  readonly stackProjects?: readonly {
+    readonly stack: string;
+    readonly project: StackProject;
+    readonly inputs?: StackInputs;
+  }[];
   /** The configs that are stored under a name, sorted by name. Read this list with `namedConfigsOf`. */
   readonly namedConfigs?: readonly NamedConfig[];
   /** The invitations of edge nodes. Expired ones stay until the list changes again. */
@@ -255,7 +259,7 @@ export type ServiceVersion = {
   readonly person?: string;
   /** The service's version when this one was created. Earlier releases omit it. */
   readonly replacedVersion?: number;
-  /** The Git commit that the version was deployed from. */
+  /** The Git commit that the version's image was built from, or else the one that it was deployed from. */
   readonly source?: VersionSource;
   /** The state or result of the last rollout to this version. Written by the control loop. */
   readonly outcome?: {

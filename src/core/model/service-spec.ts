@@ -1,7 +1,7 @@
 // Re-exports the types of service specifications from the contract, and adds their defaults, limits and predicates.
 // Pure.
 
-import type { ServiceMode } from "../../contract/service-spec.ts";
+import type { ServiceSpec, ServiceMode } from "../../contract/service-spec.ts";
 
 export type * from "../../contract/container.ts";
 export type * from "../../contract/service-spec.ts";

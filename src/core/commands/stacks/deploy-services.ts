@@ -26,7 +26,7 @@ import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
 import { applySpec, checkPorts, newService, withoutStoppedFlag } from "../services.ts";
 import { completionRetryOf, deployUnchangedService } from "../retry-rollout.ts";
 import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
-import { versionRecord } from "../versions.ts";
+import { versionRecord, withSourceOfImage } from "../versions.ts";
 import { addStep, type DeployContext, nameTakenError } from "./deployment.ts";
 import { byName } from "../../model/compare.ts";
 
@@ -86,7 +86,8 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
     ...(isJobMode(spec.mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
   });
   deploy.warnings.push(...hostFolderWarnings(deploy.state, spec));
-  changeSet.addChange({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+  const version = versionRecord(id, 1, spec, "created", withSourceOfImage(deploy.state, spec, context));
+  changeSet.addChange({ op: "put", kind: "serviceVersion", record: version });
   const portDescriptions = describeChosenPorts(spec, deploy.ports.get(spec.name) ?? []);
   const description = [
     shortReference(spec.template.container.image),

@@ -1,31 +1,39 @@
 // Records the project that a stack is deployed from. The cluster's record holds it, so it changes no service, and it
 // outlasts the services for as long as the stack has volumes. Pure.
 
-import type { StackProject } from "../../../contract/service-spec.ts";
+import type { StackInputs, StackProject, StackSpec } from "../../../contract/service-spec.ts";
+import type { RecordedProjectView } from "../../../contract/stacks.ts";
 import { clusterAfter, clusterOf } from "../../facts/nodes.ts";
 import { relationOf } from "../../facts/stack-projects.ts";
 import { deepEqual } from "../../model/canonical.ts";
+import { optionalField } from "../../model/optional-field.ts";
 import type { Cluster } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { Command } from "../command.ts";
 
-export function recordedProjectOf(state: State, stack: string): StackProject | undefined {
-  return projectsOfExistingStacks(state).find((entry) => entry.stack === stack)?.project;
+export function recordedProjectOf(state: State, stack: string): RecordedProjectView | undefined {
+  const recorded = projectsOfExistingStacks(state).find((entry) => entry.stack === stack);
+  return recorded && { ...recorded.project, ...optionalField("inputs", recorded.inputs) };
 }
 
-/** Makes a deployment record its project. Without `project`, an existing stack keeps the one that it has. */
+/** Makes a deployment record its project and its inputs. An existing stack keeps what the deployment leaves out. */
 export function withProject<Result>(
-  stack: string,
-  project: StackProject | undefined,
+  { name: stack, project, inputs }: Pick<StackSpec, "name" | "project" | "inputs">,
   deploy: Command<Result>,
 ): Command<Result> {
   return (state, context) => {
-    const outcome = deploy(state, context);
+    const outcome = deploy(state, { ...context, builds: inputs?.builds });
     const existing = projectsOfExistingStacks(state);
+    const recorded = existing.find((entry) => entry.stack === stack);
+    const next = project && {
+      stack,
+      project: recorded !== undefined && isRecorded(recorded.project, project) ? recorded.project : project,
+      ...optionalField("inputs", mergeInputs(state, stack, recorded?.inputs, inputs)),
+    };
     const stackProjects =
-      project === undefined || isRecorded(recordedProjectOf(state, stack), project)
+      next === undefined || deepEqual(recorded, next)
         ? existing
-        : [...existing.filter((entry) => entry.stack !== stack), { stack, project }];
+        : [...existing.filter((entry) => entry !== recorded), next];
     const cluster = clusterAfter(state, outcome.changes);
     if (deepEqual(cluster.stackProjects ?? [], stackProjects)) return outcome;
     return {
@@ -35,9 +43,23 @@ export function withProject<Result>(
   };
 }
 
+/** An earlier build is kept for as long as a stored version has its image. */
+function mergeInputs(
+  state: State,
+  stack: string,
+  recorded: StackInputs | undefined,
+  sent: StackInputs | undefined,
+): StackInputs | undefined {
+  if (sent === undefined) return recorded;
+  const specs = [...state.serviceVersion.values()].map(({ spec }) => spec).filter((spec) => spec.stack === stack);
+  const images = new Set(specs.map(({ template }) => template.container.image));
+  const builds = [...(recorded?.builds ?? []).filter(({ image }) => images.has(image)), ...(sent.builds ?? [])];
+  return { ...recorded, ...sent, builds: [...new Map(builds.map((entry) => [entry.image, entry])).values()] };
+}
+
 /** Another checkout does not replace the record, because the record of one fork would not match other forks. */
-function isRecorded(recorded: StackProject | undefined, project: StackProject): boolean {
-  return recorded?.git?.remotes[0] === undefined
+function isRecorded(recorded: StackProject, project: StackProject): boolean {
+  return recorded.git?.remotes[0] === undefined
     ? deepEqual(recorded, project)
     : relationOf(recorded, project) === "same";
 }
