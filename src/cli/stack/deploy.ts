@@ -47,6 +47,7 @@ import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { isAnyAddress } from "../../core/model/published-port.ts";
 import { warnOfStaleImages } from "./stale-images.ts";
+import { warnOfSourceMounts } from "./source-mounts.ts";
 
 type DeployFlags = ComposeFlags &
   WaitFlags & {
@@ -94,7 +95,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     );
     if (names.length === 0) await warnOfInactiveProfiles(this, compose);
     const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
-    const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, selectedNames);
+    const selected = withOnlyServices(compose, selectedNames);
+    const { stack: loadedStack, merged, builds, secrets } = selected;
     const secretValues = await readSecrets(this, secrets);
     const withSecrets = (stack: StackSpec): StackSpec =>
       secretValues.length === 0 ? stack : { ...stack, secrets: secretValues };
@@ -105,6 +107,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     if (!(await confirmDeployment(this, deployment, flags))) return;
     const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
       const stack = withSecrets(await buildImages(context, loadedStack, builds, { ...flags, dryRun }));
+      // The output of a build would push this warning off the screen.
+      warnOfSourceMounts(context, selected);
       await deployStack(
         context,
         { ...compose, stack, isPartial: names.length > 0 },
