@@ -101,7 +101,9 @@ function deployHandler(
       withLifetime(
         spec,
         lifetimeOf(query.expiresIn),
-        withProject(body, (state, context) => deploy(state, { ...context, source, incompleteImages, isDryRun })),
+        withProject(body, query.partial === true, (state, context) =>
+          deploy(state, { ...context, source, incompleteImages, isDryRun }),
+        ),
         existingData.map(({ volume }) => volume),
       ),
     );

@@ -33,7 +33,10 @@ export const COMPOSE_FLAGS = {
     "Compose file; later files override earlier ones; - reads standard input (default: compose.yaml)",
   ),
   name: stringFlag("NAME", "the stack's name; overrides the name in the file"),
-  envFile: repeatableFlag("FILE", "file with variables for the Compose files (default: .env next to the first one)"),
+  envFile: repeatableFlag(
+    "FILE",
+    "file with variables for the Compose files (default: COMPOSE_ENV_FILES, or .env next to the first one)",
+  ),
   profile: repeatableFlag("NAME", "activate this profile; * activates all"),
   projectDirectory: stringFlag("DIR", "base directory for relative paths (default: directory of the first file)"),
 } as const;
@@ -55,6 +58,9 @@ const OVERRIDE_FILE_NAMES = [
   "docker-compose.override.yml",
 ];
 
+/** The variables of a command, and the absolute paths of the env files among their origins. */
+export type LoadedEnv = { readonly variables: Variables; readonly files: readonly string[] };
+
 /** A stack, its merged Compose file, the images to build, and the sources of its secrets. */
 export type ComposeResult = LocalProject & {
   readonly stack: StackSpec;
@@ -65,6 +71,7 @@ export type ComposeResult = LocalProject & {
   readonly secrets: readonly SecretSource[];
   /** The absolute project directory. */
   readonly directory: string;
+  readonly env: LoadedEnv;
 };
 
 /** Asks the coordinator which local directories have already been converted to volumes. */
@@ -95,9 +102,10 @@ export async function readCompose(
     directory,
     project,
     isNamedAfterFolder,
+    env,
   } = loadResult;
   if (stack !== undefined && merged !== undefined && builds !== undefined)
-    return { stack, merged, builds, folders, writableFolders, secrets, directory, project, isNamedAfterFolder };
+    return { stack, merged, builds, folders, writableFolders, secrets, directory, project, isNamedAfterFolder, env };
   const files = flags.file ?? [];
   throw new DavitError(
     "invalid_input",
@@ -114,7 +122,7 @@ export async function loadCompose(
   context: CliContext,
   flags: LoadOptions,
   findVolumes?: FindVolumes,
-): Promise<LoadResult & LocalProject & { readonly directory: string }> {
+): Promise<LoadResult & LocalProject & Pick<ComposeResult, "directory" | "env">> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
     throw new DavitError("invalid_input", `--name '${flags.name}' is not a valid stack name`, {
       hint: `${STACK_NAME_RULE}, such as my-shop`,
@@ -126,7 +134,7 @@ export async function loadCompose(
       `there is no Compose file in this directory or its parents (${DEFAULT_FILE_NAMES.join(", ")})`,
       { hint: "use -f to name one" },
     );
-  const { input, warnings } = source;
+  const { input, warnings, env } = source;
   const bundles = new Map<string, BundleResult>();
   const { name, isNamedAfterFolder, contextName } = (await import("../compose/load.ts")).loadStackName(input);
   const findForms = async (): Promise<DeployedForms | undefined> => {
@@ -144,6 +152,7 @@ export async function loadCompose(
   return {
     ...loadResult,
     directory: input.directory,
+    env,
     project: identifyProject(input.directory),
     isNamedAfterFolder,
     warnings: [...warnings, ...loadResult.warnings],
@@ -233,9 +242,13 @@ export function createVolumeFinder(context: CliContext, replacesTasks = false): 
 async function readInput(
   context: CliContext,
   flags: LoadOptions,
-): Promise<{ readonly input: LoadInput; readonly warnings: readonly Problem[] } | undefined> {
+): Promise<{ readonly input: LoadInput; readonly env: LoadedEnv; readonly warnings: readonly Problem[] } | undefined> {
   const shellVariables = readShellVariables(context);
-  const initialEnv = withEnvFiles(context, shellVariables, flags.envFile, flags.projectDirectory ?? ".");
+  const listedFiles = context.env["COMPOSE_ENV_FILES"]?.match(/[^,\s]([^,]*[^,\s])?/g) ?? undefined;
+  const envFiles = flags.envFile ?? listedFiles;
+  // The variable stays set outside the project, where its files are missing and not needed.
+  const initialFiles = flags.envFile ?? listedFiles?.filter((name) => existsSync(resolve(context.cwd, name)));
+  const initialEnv = withEnvFiles(context, shellVariables, initialFiles, flags.projectDirectory ?? ".");
   const fileNames = findFiles(context.cwd, flags, initialEnv.variables.values["COMPOSE_FILE"]);
   if (fileNames.length === 0) return undefined;
   const directory = resolve(
@@ -248,7 +261,8 @@ async function readInput(
     });
   const files: SourceFile[] = [];
   for (const name of fileNames) files.push(await readSource(context, name));
-  const { variables, warnings } = withEnvFiles(context, shellVariables, flags.envFile, directory);
+  const { warnings, ...env } = withEnvFiles(context, shellVariables, envFiles, directory);
+  const { variables } = env;
   const profiles =
     flags.profile ?? (variables.values["COMPOSE_PROFILES"] ?? "").split(",").filter((name) => name !== "");
   const input: LoadInput = {
@@ -256,14 +270,14 @@ async function readInput(
     directory,
     variables,
     profiles,
-    secretFiles: (flags.envFile ?? []).map((name) => resolve(context.cwd, name)),
+    secretFiles: (envFiles ?? []).map((name) => resolve(context.cwd, name)),
     requestedServices: flags.requestedServices ?? [],
     read: readDiskFile,
     hash: hashBytes,
     nextRunTime: await context.loadNextRunTime(),
     ...(flags.name === undefined ? {} : { name: flags.name }),
   };
-  return { input, warnings };
+  return { input, env, warnings };
 }
 
 /**
@@ -374,7 +388,7 @@ function withEnvFiles(
   shell: Variables,
   envFiles: readonly string[] | undefined,
   directory: string,
-): { readonly variables: Variables; readonly warnings: readonly Problem[] } {
+): LoadedEnv & { readonly warnings: readonly Problem[] } {
   const defaultEnvFile = join(directory, ".env");
   const names = envFiles ?? (existsSync(resolve(context.cwd, defaultEnvFile)) ? [defaultEnvFile] : []);
   const values: Record<string, string> = {};
@@ -392,5 +406,5 @@ function withEnvFiles(
     for (const variable of Object.keys(parsed.values)) origins[variable] = name;
   }
   const variables = { values: { ...values, ...shell.values }, origins: { ...origins, ...shell.origins } };
-  return { variables, warnings };
+  return { variables, files: names.map((name) => resolve(context.cwd, name)), warnings };
 }

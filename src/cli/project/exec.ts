@@ -103,6 +103,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
       },
       deployed: booleanFlag("use the service as it is deployed, not the Compose file"),
       build: booleanFlag("build the service's image first, as deploy --build does"),
+      envFile: COMPOSE_FLAGS.envFile,
       profile: { ...COMPOSE_FLAGS.profile, hidden: true },
       rm: booleanFlag("no effect: the container is always removed"),
       noDeps: booleanFlag("no effect: other services are never started"),
@@ -111,7 +112,9 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
   async func(flags, name = "", ...argv) {
     const query = { ...toExecQuery(this, flags, name), ...(await parseCommandAndEntrypoint(flags.entrypoint, argv)) };
     if (!(await confirmFolderStack(this, flags, "run a container in", [name]))) return;
-    const { name: service, ...source } = await findRunSource(this, flags, name);
+    const found = await findRunSource(this, flags, name);
+    if (found === undefined) return;
+    const { name: service, ...source } = found;
     const client = await this.client();
     const stream = await client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`);
     // Switch the terminal to raw mode only after the start, so that Ctrl-C still works while the image is pulled.

@@ -14,13 +14,13 @@ import {
   relationOf,
   type StackOutline,
 } from "../../core/facts/stack-projects.ts";
-import { DavitError, ignoreNotFound } from "../../core/model/errors.ts";
+import { ignoreNotFound } from "../../core/model/errors.ts";
 import { functionStackName } from "../../core/model/function.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { findStackOfFolder } from "../compose-files.ts";
-import { askYesNo, type CliContext, printInfo } from "../context.ts";
-import { EXIT } from "../exit-codes.ts";
+import type { CliContext } from "../context.ts";
 import { sanitize, toSingleLine } from "../render/sanitize.ts";
+import { ask, type Conflict, refusal, warn } from "./conflict.ts";
 import { loadAllProfiles } from "./file-differences.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
 
@@ -31,13 +31,6 @@ type Deployment = LocalProject & {
   readonly functionName?: string;
   /** Whether the deployment removes nothing, because it names services. */
   readonly isPartial?: boolean;
-};
-
-type Conflict = {
-  readonly stack: string;
-  readonly verb: string;
-  readonly reason: string;
-  readonly hint: string;
 };
 
 type GuardFlags = ProjectFlags & { readonly dryRun?: boolean; readonly yes?: boolean; readonly volumes?: boolean };
@@ -225,22 +218,4 @@ function describeProject({ git, folder, machine }: StackProject): string {
   return git?.remotes[0] === undefined
     ? `${folder} on ${machine}`
     : `${git.path && `the folder ${git.path} of `}the Git repository ${git.remotes[0]}`;
-}
-
-function warn(context: CliContext, { stack, reason, hint }: Conflict): true {
-  printInfo(context, `warning: stack ${stack} ${reason}\nhint: ${hint}`);
-  return true;
-}
-
-function refusal({ stack, verb, reason, hint }: Conflict): DavitError {
-  return new DavitError("conflict", `cannot ${verb} ${stack}, which ${reason}`, { hint });
-}
-
-async function ask(context: CliContext, conflict: Conflict, question: string): Promise<boolean> {
-  if (!context.canPrompt) throw refusal(conflict);
-  warn(context, conflict);
-  if (await askYesNo(context, question)) return true;
-  printInfo(context, "nothing was changed");
-  context.process.exitCode = EXIT.failed;
-  return false;
 }

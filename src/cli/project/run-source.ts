@@ -4,13 +4,14 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import { normalizeImageName, shortReference } from "../../core/model/image.ts";
-import { createVolumeFinder, hasComposeFile, readCompose } from "../compose-files.ts";
+import { type ComposeResult, createVolumeFinder, hasComposeFile, readCompose } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { buildImages } from "../stack/build.ts";
 import { withOnlyServices } from "../stack/deploy-arguments.ts";
 import { withSourceLocations } from "../../compose/error-locations.ts";
 import { readSecrets } from "../stack/secrets.ts";
 import { uploadFolders } from "../stack/upload-folders.ts";
+import { confirmEnvFiles } from "./env-files.ts";
 import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
 
 export type RunSourceFlags = ProjectFlags & {
@@ -25,11 +26,20 @@ export type RunSourceFlags = ProjectFlags & {
  */
 type RunSource = { readonly name: string; readonly template?: string };
 
-export async function findRunSource(context: CliContext, flags: RunSourceFlags, name: string): Promise<RunSource> {
+/** Returns undefined if the user declines. */
+export async function findRunSource(
+  context: CliContext,
+  flags: RunSourceFlags,
+  name: string,
+): Promise<RunSource | undefined> {
   const stack = await findProject(context, flags);
   const usesFile = !flags.deployed && !name.startsWith(`${stack}_`) && (await hasComposeFile(context, flags));
-  const fromFile = usesFile ? await uploadComposeService(context, flags, name) : undefined;
-  if (fromFile !== undefined) return fromFile;
+  const options = { ...toComposeFlags(flags), requestedServices: [name] };
+  const compose = usesFile ? await readCompose(context, options, createVolumeFinder(context)) : undefined;
+  if (compose?.stack.services.some((service) => service.name === `${compose.stack.name}_${name}`))
+    return (await confirmEnvFiles(context, compose))
+      ? await uploadComposeService(context, flags, compose, name)
+      : undefined;
   const service = await findService(context, flags, name);
   if (flags.build)
     throw new DavitError("invalid_input", `--build does not apply to the deployed service ${service.name}`, {
@@ -38,19 +48,13 @@ export async function findRunSource(context: CliContext, flags: RunSourceFlags, 
   return { name: service.name };
 }
 
-/** Returns undefined if the Compose file has no such service. */
 async function uploadComposeService(
   context: CliContext,
   flags: RunSourceFlags,
+  compose: ComposeResult,
   shortName: string,
-): Promise<RunSource | undefined> {
-  const compose = await readCompose(
-    context,
-    { ...toComposeFlags(flags), requestedServices: [shortName] },
-    createVolumeFinder(context),
-  );
+): Promise<RunSource> {
   const name = `${compose.stack.name}_${shortName}`;
-  if (!compose.stack.services.some((service) => service.name === name)) return undefined;
   const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
   const selected = withOnlyServices(compose, [shortName]);
   const stack = await buildImages(context, selected.stack, selected.builds, {

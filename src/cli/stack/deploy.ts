@@ -17,6 +17,7 @@ import { type CliContext, JSON_FLAG, printTargetCluster, printInfo, printResult,
 import { booleanFlag } from "../flags.ts";
 import { requireFunctionSupport } from "../function/find.ts";
 import { completeProjectServiceNames } from "../project/project.ts";
+import { confirmEnvFiles, describeEnv } from "../project/env-files.ts";
 import { confirmDeployment } from "../project/other-project.ts";
 import { variadicRefArgument } from "../refs.ts";
 import { formatHostPort } from "../render/tasks.ts";
@@ -105,8 +106,10 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     );
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
     if (!(await confirmDeployment(this, deployment, flags))) return;
+    if (!(await confirmEnvFiles(this, selected, flags))) return;
+    const inputs = { env: describeEnv(this, compose) };
     const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
-      const stack = withSecrets(await buildImages(context, loadedStack, builds, { ...flags, dryRun }));
+      const stack = withSecrets(await buildImages(context, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
       // The output of a build would push this warning off the screen.
       warnOfSourceMounts(context, selected);
       await deployStack(

@@ -184,7 +184,7 @@ function interpolateScalar(
     const variables = Object.fromEntries(
       used.map((name) => [name, Object.hasOwn(origins, name) ? (origins[name] ?? "") : "not set"]),
     );
-    return { ...node, value: text, text, origin: { sourceText, variables } };
+    return { ...node, value: text, text, origin: { sourceText, variables, missing } };
   } catch (error) {
     const problem = { at, path, message: error instanceof Error ? error.message : String(error) };
     diagnostics.problems.push(problem);

@@ -9,7 +9,12 @@ export type SourceLocation = { readonly file: string; readonly line: number; rea
 export type MergeTag = "reset" | "override";
 
 /** The source text of an interpolated value, and the origin of each variable in it. */
-export type Origin = { readonly sourceText: string; readonly variables: Readonly<Record<string, string>> };
+export type Origin = {
+  readonly sourceText: string;
+  readonly variables: Readonly<Record<string, string>>;
+  /** The variables that are not set and have no default. */
+  readonly missing: readonly string[];
+};
 
 export type ScalarNode = {
   readonly kind: "scalar";

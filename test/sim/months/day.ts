@@ -80,7 +80,11 @@ async function deployFile(
     const sealed = btoa(`${name} ${environment["API_KEY"]}`);
     return { name, value: { id: simHasher.hash(sealed), sealed, isText: true } };
   });
-  const command = withProject(stack.name, { machine: "ci", folder: "/shop" }, deployStack(stack, values));
+  const command = withProject(
+    { name: stack.name, project: { machine: "ci", folder: "/shop" } },
+    false,
+    deployStack(stack, values),
+  );
   await world.command("stack.deploy", withLifetime(stack, lifetimeMs, command));
   await world.run(MINUTE_MS / 2);
 }

@@ -19,16 +19,20 @@ export function recordedProjectOf(state: State, stack: string): RecordedProjectV
 /** Makes a deployment record its project and its inputs. An existing stack keeps what the deployment leaves out. */
 export function withProject<Result>(
   { name: stack, project, inputs }: Pick<StackSpec, "name" | "project" | "inputs">,
+  isPartial: boolean,
   deploy: Command<Result>,
 ): Command<Result> {
   return (state, context) => {
     const outcome = deploy(state, { ...context, builds: inputs?.builds });
     const existing = projectsOfExistingStacks(state);
     const recorded = existing.find((entry) => entry.stack === stack);
+    // The services that a partial deployment leaves alone still have the values of the recorded files.
+    const env = recorded?.inputs?.env;
+    const keepsEnv = isPartial && env !== undefined && !deepEqual(env.files, inputs?.env?.files);
     const next = project && {
       stack,
       project: recorded !== undefined && isRecorded(recorded.project, project) ? recorded.project : project,
-      ...optionalField("inputs", mergeInputs(state, stack, recorded?.inputs, inputs)),
+      ...optionalField("inputs", mergeInputs(state, stack, recorded?.inputs, keepsEnv ? { ...inputs, env } : inputs)),
     };
     const stackProjects =
       next === undefined || deepEqual(recorded, next)
