@@ -13,13 +13,15 @@ const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([
 ]);
 /** The commands that read a whole Compose file. Their flag for the stack's name is `--name`. */
 const FILE_COMMANDS = ["deploy", "export", "stack config"];
-const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart rollback stop start down".split(" ");
+const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart rollback scale stop start down".split(" ");
 /** These commands take `-n100` like `davit logs`. */
 const LOG_COMMANDS = ["service logs", "job logs", "function logs", "ingress log"];
 
 const SET_GRACE_PERIOD = "set stop_grace_period in the Compose file";
 const USE_PORT_FORWARD = "the container gets no connections; davit port-forward reaches a port of a service";
 const SET_IN_FILE = "set it in the Compose file, and run davit deploy";
+/** In Docker Compose, `run -p` publishes a port. */
+const PORT_MAPPING = /:|^[\d-]+(\/\w+)?$/;
 const USE_JSON = "use --json";
 
 /**
@@ -50,9 +52,9 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
   run: {
     "-d --detach":
       "the container ends with this command; for work in the background, define a job and use davit job run",
-    "-p --publish -P --service-ports --use-aliases": `${USE_PORT_FORWARD}. To name the stack, use --project-name`,
+    "--publish -P --service-ports --use-aliases": USE_PORT_FORWARD,
     "-v --volume -l --label --cap-add --cap-drop": SET_IN_FILE,
-    "--name": "davit names the container. To name the stack, use --project-name",
+    "--name": "davit names the container. To name the stack, use -p",
     "--pull": "run davit deploy --pull SERVICE first",
     "--env-from-file": "use -e, or set env_file in the Compose file",
   },
@@ -134,6 +136,11 @@ function splitShortFlagValues(args: readonly string[]): readonly string[] {
 /** Throws `invalid_input` for a flag of Docker Compose that the command lacks. `args` ends before any `--`. */
 export function rejectUnsupportedFlags([command = "", ...args]: readonly string[]): void {
   const hints = Object.hasOwn(UNSUPPORTED_FLAGS, command) ? Object.entries(UNSUPPORTED_FLAGS[command] ?? {}) : [];
+  if (PROJECT_COMMANDS.includes(command)) hints.push(["--name", "to name the stack, use -p"]);
+  if (command === "run" && args.some((arg, index) => args[index - 1] === "-p" && PORT_MAPPING.test(arg)))
+    throw new DavitError("invalid_input", "davit run does not support -p with a port", {
+      hint: `${USE_PORT_FORWARD}. If this is the name of a stack, use --project-name`,
+    });
   for (const [flag = ""] of args.map(splitFlag)) {
     const hint = hints.find(([flags]) => flags.split(" ").includes(flag))?.[1];
     if (hint !== undefined)

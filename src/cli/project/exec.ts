@@ -85,7 +85,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
       "Runs one container with the image, environment, secrets, volumes and networks of the service as the Compose file has it now. The deployed service is not changed. A full name such as shop_web runs the service as it is deployed. The container receives no incoming connections. It is removed when the command ends or davit is interrupted. Everything after the service belongs to the command. The exit code is the command's.",
   },
   parameters: {
-    aliases: ALIASES,
+    aliases: { ...ALIASES, p: "projectName" },
     positional: variadicRefArgument(
       "SERVICE COMMAND",
       "service, then the command (default: the service's)",

@@ -20,6 +20,7 @@ import {
 } from "../context.ts";
 import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../flags.ts";
 import { parseVariables } from "../labels.ts";
+import { findService, PROJECT_FLAGS, type ProjectFlags } from "../project/project.ts";
 import { variadicServiceArgument, singleServiceArgument, serviceParser, toFullName } from "../project/short-names.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
@@ -131,7 +132,7 @@ const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliCon
 });
 
 /** davit service scale web=6 api=2 */
-export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
+export const serviceScale = buildCommand<WaitFlags & Pick<ProjectFlags, "projectName">, string[], CliContext>({
   docs: { brief: "change the number of replicas" },
   parameters: {
     positional: variadicRefArgument(
@@ -139,13 +140,16 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
       "service and number of replicas, such as web=6",
       completeScaleArguments,
     ),
-    flags: WAIT_FLAGS,
+    aliases: { p: "projectName" },
+    flags: { ...WAIT_FLAGS, projectName: PROJECT_FLAGS.projectName },
   },
   async func(flags, ...scaleArgs) {
+    const fullNameOf = async (ref: string): Promise<string> =>
+      flags.projectName === undefined
+        ? await toFullName(this, "change", ref)
+        : (await findService(this, flags, ref)).name;
     const targets = await Promise.all(
-      scaleArgs
-        .map(parseScaleArgument)
-        .map(async (target) => ({ ...target, ref: await toFullName(this, "change", target.ref) })),
+      scaleArgs.map(parseScaleArgument).map(async (target) => ({ ...target, ref: await fullNameOf(target.ref) })),
     );
     const duplicate = targets.find(({ ref }, index) => targets.findIndex((other) => other.ref === ref) !== index);
     if (duplicate !== undefined)
