@@ -31,7 +31,7 @@ export function emptiedVariables(
     .flatMap(variablesWithoutDefault);
   // A name without a value in `environment`, and an optional `env_file`, leave a variable out without a warning.
   const isPassedOn = (name: string): boolean =>
-    service.entries.has("env_file") || get(mapAt(service, "environment"), name) !== undefined;
+    service.entries.has("env_file") || hasName(get(service, "environment"), name);
   const dropped = Object.keys(deployed.template.container.env).filter(
     (name) => !Object.hasOwn(next.template.container.env, name) && isPassedOn(name),
   );
@@ -41,10 +41,15 @@ export function emptiedVariables(
   ];
 }
 
+function hasName(environment: ComposeNode | undefined, name: string): boolean {
+  if (environment?.kind === "map") return environment.entries.has(name);
+  return environment !== undefined && scalarsOf(environment).some(({ text }) => text === name);
+}
+
 /** An empty default, as in `${TOKEN:-}`, counts as none. */
 function variablesWithoutDefault({ text, origin }: ScalarNode): readonly string[] {
   if (origin === undefined) return [];
-  return text === "" ? Object.keys(origin.variables) : origin.missing;
+  return /^(\w+=)?$/.test(text) ? Object.keys(origin.variables) : origin.missing;
 }
 
 function scalarsOf(node: ComposeNode): readonly ScalarNode[] {

@@ -184,5 +184,5 @@ export const MAX_PROJECT_REMOTES = 8;
 /** Names the person behind a request to the socket, URL-encoded. It is shown in histories, and grants nothing. */
 export const PERSON_HEADER = "davit-person";
 
-/** How many env files, and how many of their variables, a stack records. */
-export const MAX_RECORDED_ENV_NAMES = 500;
+/** What a stack records of its env files. The limits keep the cluster's record small. */
+export const RECORDED_ENV_LIMITS = { files: 20, variables: 500, nameChars: 100 } as const;

@@ -6,7 +6,7 @@ import { z } from "@hono/zod-openapi";
 import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
 import { ingressSpecSchema } from "./ingress-spec.ts";
-import { MAX_PROJECT_REMOTES, MAX_RECORDED_ENV_NAMES } from "./constants.ts";
+import { MAX_PROJECT_REMOTES, RECORDED_ENV_LIMITS } from "./constants.ts";
 import type { Infer } from "./infer.ts";
 import { policySchema } from "./update-policy.ts";
 import {
@@ -447,11 +447,14 @@ export const imageBuildSchema = z
 /** What an image was built from. */
 export type ImageBuild = Infer<typeof imageBuildSchema>;
 
-const envNames = z.array(projectText).max(MAX_RECORDED_ENV_NAMES);
-
 export const stackInputsSchema = z.strictObject({
   /** The paths of the env files, and the names of the variables that got a value from them. */
-  env: optional(z.strictObject({ files: envNames, variables: envNames })),
+  env: optional(
+    z.strictObject({
+      files: z.array(projectText).max(RECORDED_ENV_LIMITS.files),
+      variables: z.array(z.string().max(RECORDED_ENV_LIMITS.nameChars)).max(RECORDED_ENV_LIMITS.variables),
+    }),
+  ),
   /** The images that were built and pushed to registries, each with its digest. A stored image has its own `build`. */
   builds: optional(z.array(z.strictObject({ image: projectText, build: imageBuildSchema })).max(MAX_ITEMS)),
 });

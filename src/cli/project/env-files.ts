@@ -4,7 +4,7 @@
 import { existsSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { emptiedVariables, usedVariables } from "../../compose/used-variables.ts";
-import { MAX_RECORDED_ENV_NAMES } from "../../contract/constants.ts";
+import { RECORDED_ENV_LIMITS } from "../../contract/constants.ts";
 import type { StackInputs } from "../../contract/service-spec.ts";
 import { deepEqual } from "../../core/model/canonical.ts";
 import { quoteWord } from "../../core/model/shell-word.ts";
@@ -23,14 +23,15 @@ export function describeEnv({ cwd }: CliContext, { env, directory, merged, stack
   const used = usedVariables(merged, stack.services);
   const variables = Object.entries(origins)
     .filter(([name, origin]) => used.has(name) && values[name] !== "" && env.files.includes(resolve(cwd, origin)))
-    .map(([name]) => name);
+    .map(([name]) => name)
+    .filter((name) => name.length <= RECORDED_ENV_LIMITS.nameChars);
   // A file such as /etc/shop.env is the same for checkouts in different places.
   const files = env.files.map((path) =>
     path.split("/")[1] === directory.split("/")[1] ? relative(directory, path) : path,
   );
   return {
-    files: files.slice(0, MAX_RECORDED_ENV_NAMES),
-    variables: variables.sort().slice(0, MAX_RECORDED_ENV_NAMES),
+    files: files.slice(0, RECORDED_ENV_LIMITS.files),
+    variables: variables.sort().slice(0, RECORDED_ENV_LIMITS.variables),
   };
 }
 

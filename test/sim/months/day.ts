@@ -81,7 +81,7 @@ async function deployFile(
     return { name, value: { id: simHasher.hash(sealed), sealed, isText: true } };
   });
   const command = withProject(
-    { name: stack.name, project: { machine: "ci", folder: "/shop" } },
+    { ...stack, project: { machine: "ci", folder: "/shop" } },
     false,
     deployStack(stack, values),
   );

@@ -17,11 +17,8 @@ export function recordedProjectOf(state: State, stack: string): RecordedProjectV
 }
 
 /** Makes a deployment record its project and its inputs. An existing stack keeps what the deployment leaves out. */
-export function withProject<Result>(
-  { name: stack, project, inputs }: Pick<StackSpec, "name" | "project" | "inputs">,
-  isPartial: boolean,
-  deploy: Command<Result>,
-): Command<Result> {
+export function withProject<Result>(spec: StackSpec, isPartial: boolean, deploy: Command<Result>): Command<Result> {
+  const { name: stack, project, inputs } = spec;
   return (state, context) => {
     const outcome = deploy(state, { ...context, builds: inputs?.builds });
     const existing = projectsOfExistingStacks(state);
@@ -32,7 +29,7 @@ export function withProject<Result>(
     const next = project && {
       stack,
       project: recorded !== undefined && isRecorded(recorded.project, project) ? recorded.project : project,
-      ...optionalField("inputs", mergeInputs(state, stack, recorded?.inputs, keepsEnv ? { ...inputs, env } : inputs)),
+      ...optionalField("inputs", mergeInputs(state, spec, recorded?.inputs, keepsEnv ? { ...inputs, env } : inputs)),
     };
     const stackProjects =
       next === undefined || deepEqual(recorded, next)
@@ -47,17 +44,17 @@ export function withProject<Result>(
   };
 }
 
-/** An earlier build is kept for as long as a stored version has its image. */
+/** A build is kept for as long as a stored version has its image. */
 function mergeInputs(
   state: State,
-  stack: string,
+  { name: stack, services }: StackSpec,
   recorded: StackInputs | undefined,
   sent: StackInputs | undefined,
 ): StackInputs | undefined {
   if (sent === undefined) return recorded;
   const specs = [...state.serviceVersion.values()].map(({ spec }) => spec).filter((spec) => spec.stack === stack);
-  const images = new Set(specs.map(({ template }) => template.container.image));
-  const builds = [...(recorded?.builds ?? []).filter(({ image }) => images.has(image)), ...(sent.builds ?? [])];
+  const images = new Set([...specs, ...services].map(({ template }) => template.container.image));
+  const builds = [...(recorded?.builds ?? []), ...(sent.builds ?? [])].filter(({ image }) => images.has(image));
   return { ...recorded, ...sent, builds: [...new Map(builds.map((entry) => [entry.image, entry])).values()] };
 }
 
