@@ -3,8 +3,9 @@
 // in the sites where the service runs. Each waiting command has its own instance.
 
 import type { ProgressView } from "../contract/system.ts";
-import { nodesAroundTasks, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
-import type { Task } from "../core/model/records.ts";
+import { nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import { hasHttpRoutes, type NodeDelivery, routeDelivery } from "../core/facts/route-delivery.ts";
+import type { Service } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
@@ -14,6 +15,8 @@ import type { ApiDependencies } from "./dependencies.ts";
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
 /** A reload may wait a minute for its turn, and take 15 s. */
 const RELOAD_TIMEOUT_MS = 90_000;
+/** By then an agent has tried several times to start its proxy, and `davit status` shows why it cannot. */
+const INGRESS_START_TIMEOUT_MS = 15_000;
 /** Longer than a node's lease, so that a dead node is lost by then, and shorter than a client waits for a response. */
 const REQUEST_WAIT_MS = 8_000;
 /** No change notification fires when nodes apply routes. */
@@ -39,7 +42,7 @@ export class RoutePropagation {
 
   /**
    * Keeps a service's `done` false until all connected nodes have applied its routes. The nodes must reach the revision
-   * at which the service was first seen to be done. The timeout is the same as for removing a task from the routes.
+   * at which the service was first seen to be done.
    */
   apply(observation: WorldSnapshot, views: readonly ProgressView[]): readonly ProgressView[] {
     this.#isWaiting = false;
@@ -47,9 +50,8 @@ export class RoutePropagation {
   }
 
   #applyToView({ world, revision, nowMs }: WorldSnapshot, view: ProgressView): ProgressView {
-    const mode = world.state.service.get(view.serviceId)?.mode;
-    // Routes do not matter for a service that is unfinished, failed or without healthy tasks, nor for a job.
-    if (!view.done || !view.ok || view.healthy === 0 || (mode !== undefined && isJobMode(mode))) {
+    const service = world.state.service.get(view.serviceId);
+    if (service === undefined || !needsRoutes(service, view)) {
       this.#firstDone.delete(view.serviceId);
       this.#propagated.delete(view.serviceId);
       return view;
@@ -57,37 +59,56 @@ export class RoutePropagation {
     if (this.#propagated.has(view.serviceId)) return view;
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
-    const tasks = [...world.state.task.values()].filter(
-      ({ serviceId, desired }) => serviceId === view.serviceId && desired === "running",
-    );
-    const laggingNodes = nodesWithOutdatedRoutes(world, firstDone.revision, tasks).map(({ name }) => name);
-    const waitedMs = nowMs - firstDone.nowMs;
-    const reloadingNodes = nodesAwaitingReload(world, view.serviceId, tasks).join(", ");
-    if (reloadingNodes !== "") {
-      if (waitedMs >= RELOAD_TIMEOUT_MS)
-        return {
+    const nodes = routeDelivery(world, service, firstDone.revision);
+    if (nodes.every(({ state }) => state === "applied")) this.#propagated.add(view.serviceId);
+    const result = withDelivery(view, nodes, hasHttpRoutes(world, service), nowMs - firstDone.nowMs);
+    this.#isWaiting ||= !result.done;
+    return result;
+  }
+}
+
+/** Routes do not matter for a job, nor for a service that is unfinished, has failed, or neither runs nor sleeps. */
+function needsRoutes({ mode, idleReplicas, stopped }: Service, { done, ok, healthy }: ProgressView): boolean {
+  return done && ok && !isJobMode(mode) && (healthy > 0 || (idleReplicas !== undefined && stopped !== true));
+}
+
+/**
+ * HTTP routes wait for a slow node without a limit, so the command's --timeout decides. Other waits take as long as
+ * that for the removal of a task from the routes.
+ */
+function withDelivery(
+  view: ProgressView,
+  nodes: readonly NodeDelivery[],
+  isHttp: boolean,
+  waitedMs: number,
+): ProgressView {
+  const namesOf = (...states: readonly NodeDelivery["state"][]): string =>
+    nodes.flatMap(({ name, state }) => (states.includes(state) ? name : [])).join(", ");
+  const withNote = (note: string): ProgressView => ({ ...view, message: `${view.message}; ${note}` });
+  const waitingFor = (what: string): ProgressView => ({ ...withNote(`waiting ${what}`), done: false });
+  const [reloading, lagging, refusing] = [namesOf("reloading"), namesOf("slow", "impaired"), namesOf("refusing")];
+  if (reloading !== "")
+    return waitedMs < RELOAD_TIMEOUT_MS
+      ? waitingFor(`up to a minute for the ingress of ${reloading} to reload`)
+      : {
           ...view,
           ok: false,
-          message: `the ingress of ${reloadingNodes} does not serve its routes: davit node ls says why`,
+          message: `the ingress of ${reloading} does not serve its routes: davit node ls says why`,
         };
-      this.#isWaiting = true;
-      const message = `${view.message}; waiting up to a minute for the ingress of ${reloadingNodes} to reload`;
-      return { ...view, done: false, message };
-    }
-    if (laggingNodes.length === 0) {
-      this.#propagated.add(view.serviceId);
-      return view;
-    }
-    const names = laggingNodes.join(", ");
-    if (waitedMs >= DEREGISTRATION_TIMEOUT_MS)
-      return {
-        ...view,
-        message: `${view.message}; ${names} did not apply the new routes within ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`,
-      };
-    this.#isWaiting = true;
-    const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for ${names} to apply the new routes`;
-    return { ...view, done: false, message: `${view.message}${waitSuffix}` };
+  const isServed = namesOf("applied") !== "";
+  const isEarly = waitedMs < DEREGISTRATION_TIMEOUT_MS;
+  if (lagging !== "") {
+    if (waitedMs < REPORT_ROUTE_WAIT_AFTER_MS) return { ...view, done: false };
+    return isEarly || (isHttp && (!isServed || namesOf("slow") !== ""))
+      ? waitingFor(`for ${lagging} to apply the new routes`)
+      : withNote(`${lagging} did not apply the new routes within ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`);
   }
+  if (refusing === "") return view;
+  if (!isServed && waitedMs < INGRESS_START_TIMEOUT_MS) return waitingFor(`for the ingress of ${refusing}`);
+  return {
+    ...withNote(`the ingress of ${refusing} does not serve its routes`),
+    ...(!isServed && { isUnserved: true }),
+  };
 }
 
 /** Waits until the nodes of a service, or of all, have applied the present routes. Returns those that have not. */
@@ -104,19 +125,4 @@ export async function waitForRoutes(
     if (laggingNodes.length === 0 || waitedMs >= REQUEST_WAIT_MS) return laggingNodes.map(({ name }) => name);
     await new Promise<void>((resolve) => void options.clock.after(POLL_INTERVAL_MS, resolve));
   }
-}
-
-/** Returns the sorted names of the connected nodes whose proxy must reload for a route of the service. */
-function nodesAwaitingReload(
-  { state, presence, appliedGenerations }: World,
-  serviceId: string,
-  tasks: readonly Task[],
-): readonly string[] {
-  return nodesAroundTasks(state, tasks)
-    .filter(
-      ({ id }) =>
-        presence.get(id) === "ready" && appliedGenerations.get(id)?.servicesAwaitingReload?.includes(serviceId),
-    )
-    .map(({ name }) => name)
-    .sort();
 }

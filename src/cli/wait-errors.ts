@@ -16,6 +16,7 @@ const UNSCHEDULABLE_HINT = "the service's tasks start as soon as a node can run 
 
 export function timeoutError(timeoutMs: number, lastProgress: readonly ProgressView[]): DavitError {
   const pendingServices = lastProgress.filter((service) => !service.done);
+  const onlyRoutesRemain = pendingServices.length > 0 && pendingServices.every(({ state }) => state === "converged");
   const summary = pendingServices.map((service) => `${service.service}: ${service.message}`).join("; ");
   return new DavitError(
     "timeout",
@@ -27,7 +28,7 @@ export function timeoutError(timeoutMs: number, lastProgress: readonly ProgressV
       hint:
         pendingServices.length > 0 && pendingServices.every(({ state }) => state === "unplaceable")
           ? UNSCHEDULABLE_HINT
-          : "the change continues in the background: see davit service ps. Use --timeout to wait longer",
+          : `the change continues in the background: see ${onlyRoutesRemain ? "davit status" : "davit service ps"}. Use --timeout to wait longer`,
     },
   );
 }
@@ -60,6 +61,19 @@ export function findFailure(
         ...updatedServicesDetails(failedServices),
       ],
       hint: isUnschedulable ? UNSCHEDULABLE_HINT : failureHint(first, rollbackHint(first, others, rollbackCommand)),
+    },
+  );
+}
+
+/** Throws `rollout_failed` if no node serves the routes of a service. */
+export function checkRoutesServed(progress: readonly ProgressView[]): void {
+  const names = progress.flatMap(({ service, isUnserved }) => (isUnserved === true ? service : []));
+  if (names.length === 0) return;
+  throw new DavitError(
+    "rollout_failed",
+    `the stack is deployed, but no node serves the routes of ${names.join(", ")}`,
+    {
+      hint: "davit status says why, such as another program on port 80. The routes work as soon as the cause is gone",
     },
   );
 }

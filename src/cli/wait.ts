@@ -11,7 +11,7 @@ import { booleanFlag, parsedFlag } from "./flags.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { RepeatedFailures } from "./repeated-failures.ts";
-import { findFailure, timeoutError } from "./wait-errors.ts";
+import { checkRoutesServed, findFailure, timeoutError } from "./wait-errors.ts";
 
 /** A service to wait for. Its name is kept for display, even after the service is removed. */
 export type AwaitedService = {
@@ -37,6 +37,8 @@ export type WaitOptions = {
   readonly failFast: boolean;
   /** The rollback command to suggest in the error message. The default command rolls back only the failed service; false suggests none. */
   readonly rollbackCommand?: string | false | undefined;
+  /** Fails if no node serves the HTTP routes of a service. */
+  readonly needsRoutes?: boolean | undefined;
 };
 
 const RECONNECT_INTERVAL_MS = 1_000;
@@ -82,7 +84,7 @@ export function withAcceptedVersion({ id, name, version }: ServiceView): Awaited
 export async function waitUnlessDetached(
   context: CliContext,
   services: readonly AwaitedService[],
-  flags: WaitFlags & Pick<WaitOptions, "rollbackCommand">,
+  flags: WaitFlags & Pick<WaitOptions, "rollbackCommand" | "needsRoutes">,
 ): Promise<void> {
   if (flags.detach) return;
   await waitForServices(context, services, {
@@ -90,6 +92,7 @@ export async function waitUnlessDetached(
     waitMonitor: flags.waitMonitor,
     failFast: flags.timeout === undefined,
     rollbackCommand: flags.rollbackCommand,
+    needsRoutes: flags.needsRoutes,
   });
 }
 
@@ -138,6 +141,7 @@ export async function waitForServices(
     if (progress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
     const failure = findFailure(printer.withoutPrintedOutput(progress), options.rollbackCommand);
     if (failure !== undefined) throw failure;
+    if (options.needsRoutes === true) checkRoutesServed(progress);
     reportOutcome(context, progress, options);
   }
 }

@@ -127,6 +127,8 @@ export const progressSchema = z
      * `updatedServices` are the other services of the same deployment, which keep their new versions.
      */
     failedUpdate: optional(z.object({ task: optional(taskSchema), updatedServices: z.array(text) })),
+    /** Set if the tasks are as wanted, but no node serves the service's HTTP routes. */
+    isUnserved: optional(z.boolean()),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: integer,

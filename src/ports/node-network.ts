@@ -56,6 +56,7 @@ export interface NetworkController {
   readonly fatalError?: string | undefined;
   /** The services with a route that is missing or outdated until the ingress proxy reloads, although `apply` resolved. */
   readonly servicesAwaitingReload?: readonly ServiceId[];
+  readonly servicesWithRejectedRoutes?: readonly ServiceId[];
   /** The gateways that have answered this node. Only the mesh of an edge node has any. */
   readonly reachedGateways?: NonNullable<NodeStatus["reachedGateways"]>;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */

@@ -149,7 +149,8 @@ export class AgentCore implements SharedSessionState {
     this.#appliedVersions = new AppliedVersions({
       ...loaded,
       appliedRoutes: () => this.#network.appliedVersion,
-      servicesAwaitingReload: () => ports.networkControllers.flatMap((each) => each.servicesAwaitingReload ?? []),
+      ingressFailure: () => this.#network.ingressFailure,
+      ingress: ports.networkControllers.find(({ name }) => name === "ingress"),
       sendFrame: (frame) => this.sendFrame(frame),
       onTaskRemoved: (id) => this.#session?.reportTaskChanges([], [id]),
     });

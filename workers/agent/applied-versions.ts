@@ -3,9 +3,10 @@
 // have removed the task from their routes.
 
 import { type DocumentVersion, compareDocumentVersions } from "../../src/core/model/document-version.ts";
-import type { ServiceId, TaskId } from "../../src/core/model/ids.ts";
+import type { TaskId } from "../../src/core/model/ids.ts";
 import { deepEqual } from "../../src/core/model/canonical.ts";
 import type { AppliedFrame } from "../../src/core/protocol/frames.ts";
+import type { NetworkController } from "../../src/ports/node-network.ts";
 import type { RoutesStore } from "./state/routes-store.ts";
 import type { AssignmentStore } from "./state/assignment-store.ts";
 import type { RunStore } from "./state/run-store.ts";
@@ -16,7 +17,9 @@ type AppliedVersionsInput = {
   readonly runs: RunStore;
   /** Returns the newest routes version that has been applied. */
   readonly appliedRoutes: () => DocumentVersion | undefined;
-  readonly servicesAwaitingReload: () => readonly ServiceId[];
+  /** Returns why the last finished pass left the node without an ingress. */
+  readonly ingressFailure: () => string | undefined;
+  readonly ingress: NetworkController | undefined;
   readonly sendFrame: (frame: AppliedFrame) => void;
   /** Called when a task has been removed as requested and has no status left to report. */
   readonly onTaskRemoved: (taskId: TaskId) => void;
@@ -64,7 +67,7 @@ export class AppliedVersions {
     const { assignments, routes, appliedRoutes, sendFrame } = this.#input;
     if (assignments.version === undefined) return;
     const applied = appliedRoutes();
-    const servicesAwaitingReload = this.#input.servicesAwaitingReload();
+    const { servicesAwaitingReload = [], servicesWithRejectedRoutes = [] } = this.#input.ingress ?? {};
     const routesField =
       routes.version === undefined
         ? {}
@@ -75,6 +78,8 @@ export class AppliedVersions {
       applied: this.#appliedVersion ?? { epoch: 0, generation: 0 },
       ...routesField,
       ...(servicesAwaitingReload.length === 0 ? {} : { servicesAwaitingReload }),
+      ...(servicesWithRejectedRoutes.length === 0 ? {} : { servicesWithRejectedRoutes }),
+      ...(this.#input.ingressFailure() === undefined ? {} : { hasIngressFailed: true }),
     };
     if (when === "always" || !deepEqual(frame, this.#lastFrame)) sendFrame(frame);
     this.#lastFrame = frame;

@@ -258,10 +258,11 @@ function waitForDeployment(
   flags: WaitFlags,
   hasEditedFiles: boolean,
 ): Promise<void> {
-  if (hasEditedFiles) return waitUnlessDetached(context, services, { ...flags, rollbackCommand: false });
+  if (hasEditedFiles)
+    return waitUnlessDetached(context, services, { ...flags, needsRoutes: true, rollbackCommand: false });
   const updates = steps.filter(({ kind, subject }) => kind === "update" && subject.kind === "service");
   const rollback = updates.length > 1 ? { rollbackCommand: `davit stack rollback ${stack}` } : {};
-  return waitUnlessDetached(context, services, { ...flags, ...rollback });
+  return waitUnlessDetached(context, services, { ...flags, needsRoutes: true, ...rollback });
 }
 
 /** Lists the published ports of the new and changed services. */

@@ -268,6 +268,8 @@ export class NodeSession {
         events.onProgress(id, {
           assignmentsApplied: frame.applied.generation,
           servicesAwaitingReload: frame.servicesAwaitingReload ?? [],
+          servicesWithRejectedRoutes: frame.servicesWithRejectedRoutes ?? [],
+          hasIngressFailed: frame.hasIngressFailed === true,
         });
         this.#assignments?.handleConfirmation(frame.received);
         return frame.routes === undefined ? undefined : this.#routes?.recordProgress(frame.routes);

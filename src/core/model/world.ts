@@ -39,6 +39,10 @@ export type AppliedGenerations = {
   readonly assignmentsApplied: number;
   /** The services with a route that the node serves only after the next reload of its ingress proxy. */
   readonly servicesAwaitingReload?: readonly string[];
+  /** The services with a route that the proxy has rejected. */
+  readonly servicesWithRejectedRoutes?: readonly string[];
+  /** Whether the node serves no HTTP route at all. Agents before davit 0.5.0 report neither this nor rejected routes. */
+  readonly hasIngressFailed?: boolean;
 };
 
 export type World = {

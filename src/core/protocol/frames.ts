@@ -216,6 +216,10 @@ export type AppliedFrame = {
   readonly routes?: { readonly received: DocumentVersion; readonly applied?: DocumentVersion };
   /** The services with a route that the node serves only after the next reload of its ingress proxy. */
   readonly servicesAwaitingReload?: readonly ServiceId[];
+  /** The services with a route that the proxy has rejected. */
+  readonly servicesWithRejectedRoutes?: readonly ServiceId[];
+  /** Set if the node serves no HTTP route at all. The node's `ingress` condition tells that only after a delay. */
+  readonly hasIngressFailed?: true;
 };
 /**
  * Requests a full resend, because a delta's base differs from the agent's stored version. `document` names the document

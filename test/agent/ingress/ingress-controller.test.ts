@@ -351,8 +351,10 @@ describe("ingress failures", () => {
     // The route stays in the map, so that no shorter route gets its requests.
     expect(proxy.current.maps.get("routes.map")?.has("bad.test/")).toBe(true);
     expect(part.reportedProblem).toContain("route bad.test/ is left out");
+    expect(part.servicesWithRejectedRoutes).toEqual(["web"]);
     await part.apply(view({ web: { routes: [route("a.test"), route("bad.test")], endpoints } }));
     expect(proxy.serversOf("bad.test/")).toEqual(["10.210.1.2:8080"]);
+    expect(part.servicesWithRejectedRoutes).toEqual([]);
     expect(part.reportedProblem).toBeUndefined();
   });
 

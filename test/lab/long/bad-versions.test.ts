@@ -1,12 +1,22 @@
 // Tests what davit says about a deployment that does not work.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Cluster, startCluster } from "../cluster.ts";
+import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
 
 const lab = testLab();
 let cluster: Cluster;
+
+function routeOf(path = "/", port = 8080): object {
+  return { host: "site.test", path, port, tls: "off" };
+}
+
+async function statusAt(node: string, path = "/"): Promise<number> {
+  const answer = await fetch(`http://${lab.ip(node)}${path}`, { headers: { host: "site.test" }, keepalive: false });
+  await answer.text();
+  return answer.status;
+}
 
 beforeAll(async () => {
   cluster = await startCluster({ lab, nodes: 2 });
@@ -35,4 +45,27 @@ test("after an automatic rollback, the deployment shows the start of the error o
     stderr: expect.stringMatching(/last output.*\n +still connecting/),
   });
   await stack.remove();
+});
+
+test("a deployment fails while no node can serve its route, and waits for a node that is slow", async () => {
+  const stack = new LabStack(cluster, "site");
+  const web = { image: stack.image("v1"), "x-davit": { ingress: [routeOf()] } };
+  for (const node of cluster.nodes) await lab.on(node, `docker run -d --name other -p 80:8080 ${web.image}`);
+  expect(await stack.deploy({ web })).toMatchObject({ exitCode: 6, stderr: expect.stringContaining("no node serves") });
+  expect(await cluster.coordinator.must(["status"])).toContain("port 80 is taken");
+  await cluster.coordinator.must(["service", "scale", "site_web=1"]);
+  await lab.on("n1", "docker rm -f other");
+  expect(await stack.deploy({ web })).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("n2 does not") });
+  expect(await statusAt("n1")).toBe(200);
+  await stack.remove();
+  await lab.on("n2", "docker rm -f other");
+  await waitUntil(
+    "n2 has recovered",
+    60_000,
+    async () => !(await cluster.coordinator.must(["status"])).includes("HTTP"),
+  );
+  const folder = "/run/systemd/system/davit-ingress.service.d";
+  await lab.on("n2", `mkdir -p ${folder}; printf '[Service]\\nExecStartPre=/bin/sleep 22\\n' >${folder}/slow.conf`);
+  expect(await stack.deploy({ web })).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("n2 to apply") });
+  expect(await statusAt("n2")).toBe(200);
 });

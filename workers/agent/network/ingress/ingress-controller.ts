@@ -94,6 +94,7 @@ export type IngressContext = {
 export class IngressController implements NetworkController {
   readonly name = "ingress";
   readonly servesOnlyExternalClients = true;
+  servicesWithRejectedRoutes: readonly ServiceId[] = [];
   readonly #context: IngressContext;
   readonly #proxy: RunningProxy;
   readonly #configValidator: ProxyConfigValidator;
@@ -323,6 +324,10 @@ export class IngressController implements NetworkController {
       this.#addProblem(reasonOf(error));
       return await this.#targetWithoutFiles(fullConfig);
     });
+    const accepted = new Set(target.config.routes);
+    this.servicesWithRejectedRoutes = fullConfig.routes.flatMap((route) =>
+      accepted.has(route) ? [] : route.serviceId,
+    );
     const workers = await this.#proxy.workers();
     if (workers === undefined) {
       this.#servicesAwaitingReload = [];

@@ -1,0 +1,43 @@
+// Tells how far the routes of a service have come on the nodes, so that a waiting command knows whether to wait longer.
+// Lost nodes, offline edge nodes, and the edge nodes of other sites do not count. Pure.
+
+import type { Node, Service } from "../model/records.ts";
+import type { World } from "../model/world.ts";
+import { currentVersion } from "./current-version.ts";
+import { nodesWithOutdatedRoutes } from "./nodes.ts";
+
+/**
+ * A `slow` node works and will apply the routes, and an `impaired` one may never do so. A `refusing` node cannot serve
+ * the service's HTTP routes.
+ */
+export type NodeDelivery = {
+  readonly name: string;
+  readonly state: "applied" | "reloading" | "slow" | "impaired" | "refusing";
+};
+
+export function hasHttpRoutes({ state }: World, service: Service): boolean {
+  return (currentVersion(state, service).spec.ingress ?? []).length > 0;
+}
+
+/** Returns the state of each node, sorted by name. `generation` is the version of the routes that it needs. */
+export function routeDelivery(world: World, service: Service, generation: number): readonly NodeDelivery[] {
+  const tasks = [...world.state.task.values()].filter(
+    ({ serviceId, desired }) => serviceId === service.id && desired === "running",
+  );
+  const stateOf = (node: Node): NodeDelivery["state"] => {
+    const applied = world.appliedGenerations.get(node.id);
+    if (world.presence.get(node.id) === "ready" && applied?.servicesAwaitingReload?.includes(service.id))
+      return "reloading";
+    if ((applied?.routesApplied ?? 0) < generation) return isImpaired(world, node) ? "impaired" : "slow";
+    const isRefusing = applied?.hasIngressFailed === true || applied?.servicesWithRejectedRoutes?.includes(service.id);
+    return isRefusing && hasHttpRoutes(world, service) ? "refusing" : "applied";
+  };
+  // No node has applied an infinite generation, so these are all nodes that count.
+  return nodesWithOutdatedRoutes(world, Infinity, tasks).map((node) => ({ name: node.name, state: stateOf(node) }));
+}
+
+function isImpaired({ state, presence }: World, { id }: Node): boolean {
+  const { conditions = {}, meshCheck } = state.nodeStatus.get(id) ?? {};
+  const fault = conditions.engine ?? conditions.disk ?? conditions.ingress;
+  return presence.get(id) !== "ready" || meshCheck?.hasSetupFailed === true || fault !== undefined;
+}
