@@ -100,6 +100,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
         .container.image,
       failedTaskId: failedTaskOfRollback(world.state, service)?.id,
     })),
+    routeErrors: deps.backend.usage?.routeErrors(),
     placementProblems: placementProblems(world, deps.backend.nowMs()),
     runs: [...world.state.run.values()],
     ageMsOf: (isoTime) => deps.backend.nowMs() - Date.parse(isoTime),

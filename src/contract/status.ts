@@ -72,6 +72,10 @@ const clusterProblemSchema = z
       /** A task of the failed version that has logs. */
       taskId: optional(text),
     }),
+    problemVariant("service_answers_errors", {
+      /** The routes whose answers nearly all have a 5xx status, each as host and path. */
+      routes: z.array(text),
+    }),
     problemVariant("service_adopted", {}),
     problemVariant("service_in_maintenance", {}),
     problemVariant("service_data_at_risk", {}),

@@ -3,7 +3,8 @@
 import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
 import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";
 import { UsageController } from "../../src/coordinator/usage/usage-controller.ts";
-import type { Node } from "../../src/core/model/records.ts";
+import { currentVersion } from "../../src/core/facts/current-version.ts";
+import type { Node, Service } from "../../src/core/model/records.ts";
 import type { Counters, UsageReading } from "../../src/core/model/usage-counters.ts";
 import { type State, versionKey } from "../../src/core/model/world.ts";
 import { emptyHistory } from "../../src/core/usage/history.ts";
@@ -24,12 +25,20 @@ export function steadyReading(state: State, node: Node, bootMs: number): UsageRe
   const routed = [...state.service.values()].filter(
     ({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec.ingress !== undefined,
   );
+  // All requests fail if the image has the tag "sick".
+  const isSick = (service: Service): boolean =>
+    currentVersion(state, service).spec.template.container.image.endsWith(":sick");
   return {
     bootId: "boot",
     bootMs,
     node: load(10),
     tasks: Object.fromEntries(running.map(({ id }) => [id, { ...load(1), containerId: id, ageMs: bootMs }])),
-    services: Object.fromEntries(routed.map(({ id }) => [id, { requests: 10 * seconds, errors: seconds / 10 }])),
+    services: Object.fromEntries(
+      routed.map((service) => [
+        service.id,
+        { requests: 10 * seconds, errors: isSick(service) ? 10 * seconds : seconds / 10 },
+      ]),
+    ),
   };
 }
 

@@ -6,7 +6,7 @@ import type { Serving } from "../api/serving.ts";
 import { N1 } from "../cli/served-shop.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 import { UPDATE } from "../fakes/world-model.ts";
-import { expectRemedyEnds, paste, pasteRemedy, problemOf } from "./owner.ts";
+import { expectRemedyEnds, paste, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
 import { folderWith, LOG_LINE, reportTasks, serveServices } from "./shop.ts";
 
 const INGRESS = [{ host: "shop.example.com", path: "/", port: 80, tls: "off", sticky: false } as const];
@@ -111,4 +111,34 @@ test("the remedies for a service that cannot follow its load show the nodes and 
   expect(await pasteRemedy(serving, "service_without_room")).toContain("n2");
   recordObstacle("figures");
   expect(await pasteRemedy(serving, "service_load_unknown")).toContain("shop_web");
+});
+
+async function serveErrors(): Promise<Serving> {
+  const serving = await serveServices(WEB);
+  await paste(serving, "davit service update shop_web --image web:sick --detach");
+  await serving.backend.recordUsage(2);
+  return serving;
+}
+
+test("the remedy for an update that answers with errors rolls it back", async () => {
+  const serving = await serveErrors();
+  await expectRemedyEnds(serving, "service_answers_errors", { steps: 2 });
+  await serving.backend.recordUsage(3);
+  expect(await problemsOf(serving)).toEqual([]);
+});
+
+test("the remedy for a first version that answers with errors only shows its logs", async () => {
+  const serving = await serveServices({ ...serviceOf("shop", "web", { image: "web:sick" }), ingress: INGRESS });
+  await serving.backend.recordUsage(2);
+  expect(await pasteRemedy(serving, "service_answers_errors")).toContain(LOG_LINE);
+});
+
+test("a service that answered with errors and then goes down has one problem", async () => {
+  const serving = await serveErrors();
+  const { model } = serving.backend;
+  model.broken.add("web:sick");
+  for (const { id, desired } of model.state.task.values())
+    if (desired === "running") model.status(id, { state: "failed", reason: "exit code 1" });
+  serving.backend.run(30_000);
+  expect((await problemsOf(serving)).map(({ kind }) => kind)).toEqual(["service_degraded"]);
 });

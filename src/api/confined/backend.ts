@@ -253,6 +253,8 @@ function confinedUsage(usage: UsageBackend, ownState: () => State, confinement: 
       };
     },
     rawCounters: async () => [],
+    // Only the routes of visible services are looked up.
+    routeErrors: () => usage.routeErrors(),
     history: async (key, seconds) => {
       if (ownState().service.has(key)) return await usage.history(key, seconds);
       throw refusalError(confinement, {

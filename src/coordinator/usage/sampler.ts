@@ -56,12 +56,13 @@ export async function readNodeCounters(
 /**
  * Returns a function that measures the mean usage since its previous call. If that call was more than
  * `maxReadingAgeMs` ago, the function takes two new readings. The function never rejects. `reuseMs` says for how long a
- * connected node's last result is returned without asking the node again.
+ * connected node's last result is returned without asking the node again. `onSamples` gets the results that are new.
  */
 export function createSampler(
   input: SamplerInput,
   maxReadingAgeMs: number,
   reuseMs: (node: Node) => number = () => 0,
+  onSamples?: (samples: readonly NodeSample[]) => void,
 ): () => Promise<UsageView> {
   const { clock, world } = input;
   let lastSamples = new Map<string, TimedSample>();
@@ -87,6 +88,7 @@ export function createSampler(
   };
   return async () => {
     const samples = await Promise.all([...world().state.node.values()].map(sampleOrReuse));
+    onSamples?.(samples.filter(({ node, atBootMs }) => atBootMs !== lastSamples.get(node.id)?.atBootMs));
     lastSamples = new Map(samples.map((entry) => [entry.node.id, entry]));
     return usageView(world().state, samples, toIsoTime(clock.nowMs()));
   };

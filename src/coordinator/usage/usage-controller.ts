@@ -7,6 +7,7 @@ import { isEdgeNode, pollIntervalMsOf } from "../../core/facts/sites.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "../../core/usage/history.ts";
+import { type ErrorsByRoute, trackRouteErrors } from "../../core/usage/route-errors.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
@@ -29,6 +30,7 @@ export class UsageController extends Controller implements UsageBackend {
   readonly #file: HistoryFile;
   readonly #sampleForHistory: UsageBackend["currentUsage"];
   #history = emptyHistory();
+  #routeErrors: ErrorsByRoute = new Map();
   #isSaved = true;
   /** Serialises reads and writes of the file. Never rejects. */
   #fileQueue: Promise<void>;
@@ -46,7 +48,9 @@ export class UsageController extends Controller implements UsageBackend {
     );
     // Between two readings of an edge node, the history repeats its last values.
     const reuseMs = (node: Node): number => (isEdgeNode(node) ? pollIntervalMsOf(node, MINUTE_MS) - MINUTE_MS / 2 : 0);
-    this.#sampleForHistory = createSampler(input, 2 * MINUTE_MS, reuseMs);
+    this.#sampleForHistory = createSampler(input, 2 * MINUTE_MS, reuseMs, (samples) => {
+      this.#routeErrors = trackRouteErrors(this.#routeErrors, input.world(), samples, clock.nowMs());
+    });
     this.#fileQueue = file.read().then(
       (history) => void (this.#history = history),
       (error: unknown) =>
@@ -70,6 +74,10 @@ export class UsageController extends Controller implements UsageBackend {
     const minute = this.#lastCompleteMinute() - (this.isReconciling ? 1 : 0);
     const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
     return { start: toIsoTime(startMs), ...view };
+  }
+
+  routeErrors(): ErrorsByRoute {
+    return this.#routeErrors;
   }
 
   /** Measures the minute that has just ended. */

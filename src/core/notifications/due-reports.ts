@@ -20,12 +20,16 @@ const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
   service_at_maximum: 0,
   service_without_room: 0,
   service_load_unknown: 0,
+  // This is listed only after a minute of errors.
+  service_answers_errors: 0,
   // Users cause these on purpose, and need a message only if they forget them.
   service_in_maintenance: HOUR_MS,
   node_agent_outdated: HOUR_MS,
   // davit usually ends this by itself, after five minutes.
   service_on_one_node: HOUR_MS,
 };
+/** After a deployment or a restart of the coordinator, it takes two minutes to see that a route still fails. */
+const ERRORS_RESOLVED_DELAY_MS = 3 * MINUTE_MS;
 /** How long a flapping problem must be gone before its end is reported. */
 const FLAPPING_RESOLVED_DELAY_MS = 10 * MINUTE_MS;
 /** A problem that is always too short for a message is flapping if it has occurred this often. */
@@ -152,8 +156,9 @@ function firstReportKind(entry: TrackedProblem, nowMs: number): ReportKind | und
  * A resolution is reported only as the first or second message of an hour. That leaves the third for a recurrence, so
  * the hourly limit never delays the report of a problem.
  */
-function isResolvedReportDue({ sinceMs, reported, recentReportsMs }: TrackedProblem, nowMs: number): boolean {
-  const delayMs = reported?.isFlapping === true ? FLAPPING_RESOLVED_DELAY_MS : DEFAULT_DELAY_MS;
+function isResolvedReportDue({ problem, sinceMs, reported, recentReportsMs }: TrackedProblem, nowMs: number): boolean {
+  const usualDelayMs = problem.kind === "service_answers_errors" ? ERRORS_RESOLVED_DELAY_MS : DEFAULT_DELAY_MS;
+  const delayMs = reported?.isFlapping === true ? FLAPPING_RESOLVED_DELAY_MS : usualDelayMs;
   return nowMs - sinceMs >= delayMs && recentReportsMs.length < MAX_REPORTS_PER_HOUR - 1;
 }
 

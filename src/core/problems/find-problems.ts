@@ -23,6 +23,8 @@ import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./node
 import { compareProblems } from "./order.ts";
 import { registryProblems } from "./registries.ts";
 import { restoreProblems } from "./restore.ts";
+import type { ErrorsByRoute } from "../usage/route-errors.ts";
+import { routeErrorProblems } from "./route-errors.ts";
 import { withUnservedRoutes } from "./routes.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { standbyProblems } from "./standby.ts";
@@ -50,6 +52,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly rejectedTasks?: readonly TaskView[];
   /** Stored records, for fields that the views of services and jobs omit. */
   readonly serviceRecords: readonly ServiceRecords[];
+  readonly routeErrors?: ErrorsByRoute | undefined;
   readonly runs: readonly JobRun[];
   readonly placementProblems?: readonly ClusterProblem[];
   readonly ageMsOf: AgeMsOf;
@@ -68,6 +71,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
       serviceProblems(service).map((problem) => withUnservedRoutes(problem, service)),
     ),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
+    ...views.serviceRecords.flatMap((records) => routeErrorProblems(records, views.services, views.routeErrors, nowMs)),
     ...(views.placementProblems ?? []),
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.volumeWaitHintOf),

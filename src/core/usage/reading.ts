@@ -13,7 +13,7 @@ const MAX_COUNTER_VALUE = 2 ** 64;
 
 /** Drops counters that are not valid numbers. Throws `unavailable` if the response is not a reading at all. */
 export function parseReading(response: unknown): UsageReading {
-  const { bootId, bootMs, node, tasks, services } = fieldsOf(response);
+  const { bootId, bootMs, node, tasks, services, routes } = fieldsOf(response);
   if (typeof bootId !== "string" || !isCounterValue(bootMs))
     throw new DavitError("unavailable", "its agent sent invalid usage statistics");
   return {
@@ -29,6 +29,7 @@ export function parseReading(response: unknown): UsageReading {
       };
     }),
     services: parseEntries(services, (service) => countersOf(service, ["requests", "errors"])),
+    ...(routes !== undefined && { routes: parseEntries(routes, (route) => countersOf(route, ["requests", "errors"])) }),
   };
 }
 

@@ -18,6 +18,19 @@ describe("ingress traffic statistics", () => {
   const requestsOf = async (part: IngressController): Promise<Readonly<Record<string, number>>> =>
     Object.fromEntries((await part.trafficStats()).map(({ serviceId, figures }) => [serviceId, figures.requests]));
 
+  test("the routes of a service are counted separately if it has several", async () => {
+    const part = host.newController();
+    await part.apply(view({ one: { ...one, routes: [route("one.test"), route("api.test")] }, two }));
+    for (const count of [2, 3]) {
+      proxy.answer("api.test/", count);
+      await part.trafficStats();
+    }
+    expect(part.routeCounters()).toEqual({
+      "one.test/": { requests: 0, errors: 0 },
+      "api.test/": { requests: 5, errors: 0 },
+    });
+  });
+
   test("traffic totals are kept per service and never decrease across proxy reloads, proxy crashes and agent restarts", async () => {
     const part = host.newController();
     await part.apply(view({ one, two }));

@@ -151,6 +151,16 @@ describe("problems and their end", () => {
     expect(JSON.stringify(notifier.delivered)).not.toContain("ter2");
   });
 
+  test("a route's errors are reported at once, and are not resolved while davit measures them anew", async () => {
+    const notifier = new Notifier("ntfy");
+    const errors = { ...serviceDown("web"), kind: "service_answers_errors", routes: [] } as const;
+    await notifier.run(20, errors);
+    expect(notifier.titles()).toHaveLength(1);
+    await notifier.run(2 * MINUTE);
+    await notifier.run(5 * MINUTE, errors);
+    expect(notifier.titles()).toHaveLength(1);
+  });
+
   test("a notification about a service's maintenance page is sent only after an hour", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(59 * MINUTE, inMaintenance("web"));

@@ -1,6 +1,6 @@
 // Tests what davit says about a deployment that does not work.
 
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";
@@ -8,8 +8,8 @@ import { LabStack } from "../stack.ts";
 const lab = testLab();
 let cluster: Cluster;
 
-function routeOf(path = "/", port = 8080): object {
-  return { host: "site.test", path, port, tls: "off" };
+function routeOf(path = "/"): object {
+  return { host: "site.test", path, port: 8080, tls: "off" };
 }
 
 async function statusAt(node: string, path = "/"): Promise<number> {
@@ -68,4 +68,28 @@ test("a deployment fails while no node can serve its route, and waits for a node
   await lab.on("n2", `mkdir -p ${folder}; printf '[Service]\\nExecStartPre=/bin/sleep 22\\n' >${folder}/slow.conf`);
   expect(await stack.deploy({ web })).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("n2 to apply") });
   expect(await statusAt("n2")).toBe(200);
+});
+
+test("a version that answers 500 causes a notification, whose remedy brings the site back", async () => {
+  const { coordinator } = cluster;
+  let messages = "";
+  const receiver = Bun.serve({
+    hostname: "127.0.0.1",
+    port: 0,
+    fetch: async (request) => new Response((messages += await request.text())),
+  });
+  onTestFinished(() => receiver.stop(true));
+  await coordinator.must(["notify", "add", "webhook", receiver.url.href]);
+  const stack = new LabStack(cluster, "site");
+  for (const tag of ["v1", "sick"])
+    await stack.mustDeploy({ web: { image: stack.image(tag), "x-davit": { ingress: [routeOf(), routeOf("/api")] } } });
+  await waitUntil("the notification arrives", 240_000, async () => {
+    expect([await statusAt("n2"), await statusAt("n2", "/api")]).toEqual([500, 404]);
+    return messages.includes("answers with errors at site.test/");
+  });
+  expect(messages).not.toContain("and 1 more");
+  const [, remedy = ""] = /undo the update with davit ([\w ]+)/.exec(messages) ?? [];
+  await coordinator.must(remedy.split(" "));
+  expect(await statusAt("n2")).toBe(200);
+  expect(await coordinator.must(["status"])).not.toContain("answers with errors");
 });

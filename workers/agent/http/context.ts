@@ -2,6 +2,7 @@
 // socket, because it carries large transfers, such as logs and images.
 
 import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts";
+import type { Counters } from "../../../src/core/model/usage-counters.ts";
 import type { AttachedContainers, ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
@@ -31,5 +32,5 @@ export type HttpHandlerContext = {
   readonly sentFiles: SentFilesStore;
   readonly dashboard: Pick<DashboardTunnel, "serve">;
   readonly joins: Pick<JoinTunnel, "serve">;
-  readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
+  readonly ingress: { trafficStats(): Promise<NodeTrafficStats>; routeCounters(): Readonly<Record<string, Counters>> };
 };

@@ -23,6 +23,7 @@ export async function readUsage({ core, ingress }: HttpHandlerContext): Promise<
       { requests: stats.requests, errors: stats.answers["5"] },
     ]),
   );
+  const routes = ingress.routeCounters();
   const host = { bootId: core.clock.bootId(), bootMs: core.clock.bootMs(), node: hostCounters("") };
   const tasks: Record<string, TaskCounters> = {};
   for (const container of core.engineView.containers) {
@@ -33,5 +34,5 @@ export async function readUsage({ core, ingress }: HttpHandlerContext): Promise<
     // Yield to the event loop, so that a hundred containers do not delay heartbeats and DNS responses.
     await setImmediate();
   }
-  return { ...host, tasks, services };
+  return { ...host, tasks, services, ...(Object.keys(routes).length > 0 && { routes }) };
 }

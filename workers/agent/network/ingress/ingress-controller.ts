@@ -209,6 +209,10 @@ export class IngressController implements NetworkController {
     return stats;
   }
 
+  routeCounters(): TrafficCounters["routes"] {
+    return this.#counters.routes;
+  }
+
   /** Whether the running proxy has the dashboard's route and certificate. Waits for a change that is being applied. */
   servesDashboard(host: string): Promise<boolean> {
     return this.#queue.run(async () => {
@@ -246,11 +250,7 @@ export class IngressController implements NetworkController {
       );
       const routeByBackend = new Map(pool.backends.map(({ name, route }) => [name, route]));
       const serviceIds = new Set<string>((this.#view ?? view).ingress.map(({ serviceId }) => serviceId));
-      await this.#counters.addSamples(
-        samples,
-        (backend) => serviceByRoute.get(routeByBackend.get(backend) ?? ""),
-        serviceIds,
-      );
+      await this.#counters.addSamples(samples, (backend) => routeByBackend.get(backend), serviceByRoute, serviceIds);
     } catch (error) {
       this.#logSampleError(error);
     }

@@ -12,6 +12,7 @@ import {
   type NodeTrafficStats,
   sumTrafficStats,
 } from "../../../../src/core/model/traffic-stats.ts";
+import type { Counters } from "../../../../src/core/model/usage-counters.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./parse-runtime.ts";
 
@@ -27,6 +28,7 @@ type CounterState = {
   readonly seen: Readonly<Record<string, TrafficCounts>>;
   /** The totals, keyed by service id. */
   readonly sums: Readonly<Record<string, TrafficCounts>>;
+  readonly routes?: Readonly<Record<string, Counters>>;
 };
 
 export type TrafficCountersContext = {
@@ -46,31 +48,39 @@ export class TrafficCounters {
   }
 
   /**
-   * Adds a set of samples, keyed by worker and backend. `serviceOf` returns the service of a backend. `services` lists
+   * Adds a set of samples, keyed by worker and backend. `routeOf` returns the route key of a backend. `services` lists
    * the services that have routes; the totals of all others are dropped.
    */
   async addSamples(
     samples: ReadonlyMap<string, BackendSample>,
-    serviceOf: (backend: string) => string | undefined,
+    routeOf: (backend: string) => string | undefined,
+    serviceByRoute: ReadonlyMap<string, string>,
     services: ReadonlySet<string>,
   ): Promise<void> {
     const previousState = await this.#load();
     const totals: Record<string, TrafficCounts> = {};
     for (const id of services) totals[id] = previousState.sums[id] ?? NO_TRAFFIC;
+    const routes: Record<string, Counters> = {};
+    for (const siblings of Map.groupBy(serviceByRoute, ([, id]) => id).values())
+      if (siblings.length > 1)
+        for (const [route] of siblings) routes[route] = previousState.routes?.[route] ?? { requests: 0, errors: 0 };
     const lastCounts: Record<string, TrafficCounts> = {};
     const currentByService = new Map<string, TrafficStats[]>();
     for (const [key, sample] of samples) {
       const { counts, open, firstByteMs, tookMs } = sample;
       if (hasNoTraffic(counts)) continue;
       lastCounts[key] = counts;
-      const id = serviceOf(key.slice(key.indexOf("/") + 1));
+      const route = routeOf(key.slice(key.indexOf("/") + 1)) ?? "";
+      const id = serviceByRoute.get(route);
       const sum = id === undefined ? undefined : totals[id];
       if (id === undefined || sum === undefined) continue;
-      totals[id] = addCounts(sum, countsSince(counts, previousState.seen[key] ?? NO_TRAFFIC));
+      const added = countsSince(counts, previousState.seen[key] ?? NO_TRAFFIC);
+      totals[id] = addCounts(sum, added);
+      if (routes[route] !== undefined) routes[route] = addToRoute(routes[route], added);
       currentByService.set(id, [...(currentByService.get(id) ?? []), { ...counts, open, firstByteMs, tookMs }]);
     }
     const hasCounterDisappeared = Object.keys(previousState.seen).some((key) => lastCounts[key] === undefined);
-    this.#state = { seen: lastCounts, sums: totals };
+    this.#state = { seen: lastCounts, sums: totals, routes };
     this.#currentByService = currentByService;
     if (hasCounterDisappeared || this.#context.bootMs() - this.#savedAtMs >= SAVE_INTERVAL_MS) await this.save();
   }
@@ -90,6 +100,11 @@ export class TrafficCounters {
     });
   }
 
+  /** The totals of each route whose service has several, so that a busy route cannot hide the errors of another. */
+  get routes(): Readonly<Record<string, Counters>> {
+    return this.#state?.routes ?? {};
+  }
+
   /** Discards all counters. Called when no service has routes. */
   async clear(): Promise<void> {
     this.#state = { seen: {}, sums: {} };
@@ -107,6 +122,10 @@ export class TrafficCounters {
     }
     return { seen: {}, sums: {} };
   }
+}
+
+function addToRoute({ requests = 0, errors = 0 }: Counters, added: TrafficCounts): Counters {
+  return { requests: requests + added.requests, errors: errors + added.answers["5"] };
 }
 
 function hasNoTraffic({ requests, bytesIn, rejected }: TrafficCounts): boolean {
