@@ -5,7 +5,7 @@ import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
 import { versionsOf } from "../core/commands/versions.ts";
-import { changedVolumeWarnings } from "../core/facts/changed-volumes.ts";
+import { rollbackWarnings } from "../core/facts/rollback-warnings.ts";
 import { specOf } from "../core/facts/current-version.ts";
 import { supersedeCauseOf, isInProgress, phaseOf } from "../core/facts/rollouts.ts";
 import { optionalField } from "../core/model/optional-field.ts";
@@ -33,7 +33,7 @@ export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === id);
       const view = serviceView(world, backend.nowMs(), summarizeService(world, service, tasks));
-      const warnings = changedVolumeWarnings(specBefore, specOf(world.state, service));
+      const warnings = rollbackWarnings(specBefore, specOf(world.state, service));
       return { ...view, ...(warnings.length > 0 && { warnings }) };
     };
   return {

@@ -14,7 +14,7 @@ import {
   updateService,
 } from "../core/commands/services.ts";
 import { editedFileWarnings } from "../core/commands/checks/check-edited-files.ts";
-import { changedVolumeWarnings } from "../core/facts/changed-volumes.ts";
+import { rollbackWarnings } from "../core/facts/rollback-warnings.ts";
 import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.ts";
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
@@ -121,10 +121,7 @@ function writeHandlers(deps: ApiDependencies) {
       const command = rollbackService({ ref, ifMatch, targetVersion: body.to });
       const { result } = await mutate(deps, actor, "service.rollback", command);
       const { state } = deps.backend.world();
-      const warnings = [
-        ...changedVolumeWarnings(before, specOf(state, result)),
-        ...editedFileWarnings(state, [result]),
-      ];
+      const warnings = [...rollbackWarnings(before, specOf(state, result)), ...editedFileWarnings(state, [result])];
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {

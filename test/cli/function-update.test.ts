@@ -8,6 +8,7 @@ import { expect, test } from "vitest";
 import { FILE_VARIABLES, FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../src/core/model/function-files.ts";
 import { serve } from "../api/serving.ts";
 import { type Files, writeProject } from "../function/running.ts";
+import { argumentsOf } from "../remedies/commands.ts";
 import { Harness } from "./harness.ts";
 
 const HELLO = 'export default { fetch: () => new Response("hello"), scheduled() {} };\n';
@@ -27,16 +28,75 @@ async function cluster(files: Files) {
   };
   const deploy: typeof run = (line, options) => run(`function deploy ${line} --detach`, options);
   const write = (path: string, text: string): void => writeFileSync(join(cwd, path), text);
-  return { run, deploy, spec, contentsAt, write, images: join(dirname(socketPath), "images") };
+  const followHint = async (said: string): Promise<string> => {
+    const cli = new Harness({ client, cwd });
+    const command = /run: (davit .*)/.exec(said)?.[1] ?? expect.fail(said);
+    return `${await cli.run(...argumentsOf(command, { NEW: "NEW", URL: "URL", UTC: "UTC" }), "--detach")}: ${cli.screen}`;
+  };
+  return { run, deploy, followHint, spec, contentsAt, write, images: join(dirname(socketPath), "images") };
 }
 
-test.each([
+const SETTINGS = [
   "--host a.test/x --sticky --publish 8081 -e A=$1=b -e B= --secret KEY=key --replicas 3 --memory 1g --cpus 0.5",
   "--host a.test --request-timeout 2m --max-body 1k --max 4 --min 2 --target-cpu 0.5",
   "--schedule @daily --timezone Europe/Berlin --idle 1m --network fn-other_default --files none",
   "--publish 8081 --data --backup /srv/backups --backup-schedule @hourly",
   "--publish 8081 --files extra.txt --assets site --fallback index.html",
-])("after `function deploy %s`, an update without flags changes only the code", async (flags) => {
+];
+
+test.each(SETTINGS)("after `function deploy %s`, the hint for one more variable keeps all the rest", async (flags) => {
+  const { deploy, followHint } = await cluster({ "a.ts": HELLO, "extra.txt": "x", "site/index.html": "x" });
+  await deploy("a.ts --name other --publish 9000");
+  await deploy(`a.ts ${flags}`);
+  expect(await followHint(await deploy("a.ts -e NEW=1"))).toMatch(/^0: (?!.*loses)/s);
+  expect(await deploy(`a.ts ${flags} -e NEW=1`)).toContain("nothing to change");
+});
+
+test.each([
+  ["has dropped settings", " --data", "--keep-env NEW"],
+  ["lacks --data", "", "--env NEW=1"],
+])("the hint of an update that %s restores all, and shows no deployed value", async (_, data, newVariable) => {
+  const { deploy, followHint } = await cluster({ "a.ts": HELLO });
+  const flags = "--host a.test -e URL=hunter2 --data --backup /srv/backups";
+  await deploy(`a.ts ${flags}`);
+  const said = await deploy(`a.ts --host a.test -e NEW=1${data}`);
+  expect(said).toContain(newVariable);
+  expect(said).not.toContain("hunter2");
+  await followHint(said);
+  expect(await deploy(`a.ts ${flags} -e NEW=1`)).toContain("nothing to change");
+});
+
+test.each([
+  ["--max 4 --target-cpu 0.5", "--replicas 2"],
+  ["--replicas 2", "--max 4 --target-cpu 0.5"],
+  ["--replicas 2", "--data"],
+  ["-e A=1", "--secret A=key"],
+])("the hint leaves out `%s` if the update has `%s`", async (before, after) => {
+  const { deploy, followHint } = await cluster({ "a.ts": HELLO });
+  await deploy(`a.ts --host a.test ${before}`);
+  expect(await followHint(await deploy(`a.ts ${after}`))).toMatch(/^0: /);
+});
+
+test("--keep-env refuses a variable that the function never had", async () => {
+  const { deploy } = await cluster({ "a.ts": HELLO });
+  await deploy("a.ts --host a.test");
+  expect(await deploy("a.ts --host a.test --keep-env TYPO")).toMatch(/^3: .*cannot keep the variable TYPO/s);
+});
+
+test.each([
+  ["--backup /srv/backups", " --data", "rollback a"],
+  ["--schedule @daily", "", "rollback a"],
+  ["--replicas 3", "", "service rollback fn-a_a"],
+])("a rollback restores a dropped variable, and names the dropped `%s`", async (flags, data, rollback) => {
+  const { run, deploy, spec } = await cluster({ "a.ts": HELLO });
+  await deploy(`a.ts --host a.test -e A=1 ${flags}${data}`);
+  await deploy(`a.ts --host a.test${data}`);
+  expect(await deploy(`a.ts --host a.test${data}`)).toContain("nothing to change");
+  expect(await run(`${rollback} --detach`)).toContain(`which the update dropped. Deploy it with ${flags} `);
+  expect((await spec("a")).template.container.env["A"]).toBe("1");
+});
+
+test.each(SETTINGS)("after `function deploy %s`, an update without flags changes only the code", async (flags) => {
   const { deploy, write } = await cluster({ "a.ts": HELLO, "extra.txt": "x", "site/index.html": "x" });
   await deploy("a.ts --name other --publish 9000");
   expect(await deploy(`a.ts ${flags}`)).toMatch(/^0: /);
@@ -196,7 +256,7 @@ test("the hint for an update without an address has the function's present addre
   const { deploy } = await cluster({ "a.ts": HELLO });
   const flags = "--host a.test --host b.test/x --publish 8081";
   await deploy(`a.ts ${flags}`);
-  expect(await deploy("a.ts --data")).toContain(`add ${flags}. `);
+  expect(await deploy("a.ts --data")).toContain(`davit function deploy a.ts ${flags} --data\n`);
 });
 
 test("a site whose build lacks public/_headers is told to build again", async () => {

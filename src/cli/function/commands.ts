@@ -5,7 +5,6 @@ import { dirname, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
-import { quoteWord } from "../../core/model/shell-word.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs.ts";
@@ -59,8 +58,10 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     const { confirmLosses, loadUpdate } = await import("./update.ts");
     const root = isFolder(path) ? path : projectRootOf(path);
     const project = identifyProject(root);
-    const { loaded, keepsSettings, losses } = await loadUpdate(this, { name, path, flags, root, project });
-    await checkSafeToDeploy(this, name, keepsSettings ? undefined : flags, loaded.stack);
+    const update = await loadUpdate(this, { name, path, flags, root, project });
+    const { loaded, keepsSettings } = update;
+    const hint = update.hintOf?.(false);
+    await checkSafeToDeploy(this, name, keepsSettings ? undefined : flags, loaded.stack, hint);
     const deployment = {
       stack: loaded.stack,
       project,
@@ -68,8 +69,8 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
       isNamedAfterFolder: flags.name === undefined,
     };
     if (!(await confirmDeployment(this, deployment, flags))) return;
-    if (!keepsSettings) await checkKeepsData(this, { name, path, flags });
-    if (!(await confirmLosses(this, name, losses, flags.dryRun))) return;
+    if (!keepsSettings) await checkKeepsData(this, { name, path, flags }, hint);
+    if (!(await confirmLosses(this, name, update, flags.dryRun))) return;
     await deployStack(this, { ...loaded, directory: dirname(sourcePath), project }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
@@ -84,6 +85,7 @@ async function checkSafeToDeploy(
   name: string,
   flags: FunctionFlags | undefined,
   spec: StackSpec,
+  hint: string | undefined,
 ): Promise<void> {
   const client = await context.client();
   const stack = functionStackName(name);
@@ -103,27 +105,19 @@ async function checkSafeToDeploy(
     );
   if (flags === undefined || (flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
   const hasSchedule = spec.services.some(({ job }) => job !== undefined);
-  const present = await findAddressFlags(
-    client,
-    services.find((service) => service.name === serviceName),
-  );
   // The schedule may come from a Wrangler file (the configuration of a Cloudflare Worker). It is enough only if the
   // deployed function has no address, because otherwise the user has probably forgotten --host or --publish.
-  if (hasSchedule && present.length === 0) return;
-  const missing = present.map(quoteWord).join(" ") || `--host ${name}.example.org, --publish, --network or --schedule`;
+  const deployed = services.find((service) => service.name === serviceName);
+  if (hasSchedule && !(await hasAddress(client, deployed))) return;
   throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
-    hint: `add ${missing}. An update needs all its flags again, or none`,
+    hint: hint ?? `add --host ${name}.example.org, --publish, --network or --schedule`,
   });
 }
 
-/** Returns the flags for the addresses that a deployed function has. */
-async function findAddressFlags(client: DavitClient, service: ServiceView | undefined): Promise<readonly string[]> {
-  if (service === undefined) return [];
+async function hasAddress(client: DavitClient, service: ServiceView | undefined): Promise<boolean> {
+  if (service === undefined) return false;
   const { ingress = [] } = (await client("GET /v1/services/{ref}", { ref: service.id })).spec;
-  return [
-    ...ingress.flatMap(({ host, path }) => ["--host", path === "/" ? host : `${host}${path}`]),
-    ...service.ports.slice(0, 1).flatMap(({ published }) => ["--publish", String(published.from)]),
-  ];
+  return ingress.length + service.ports.length > 0;
 }
 
 async function printAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {

@@ -56,11 +56,16 @@ async function loadFile(context: CliContext, source: FunctionSource): ReturnType
 }
 
 /** Throws `conflict` if the deployed version has a data volume and --data is missing. */
-export async function checkKeepsData(context: CliContext, { name, flags }: FunctionSource): Promise<void> {
+export async function checkKeepsData(
+  context: CliContext,
+  { name, flags }: FunctionSource,
+  hint = "add --data",
+): Promise<void> {
   const deployed = await findDeployedContainer(context, name);
   if (deployed !== undefined && functionHas(deployed, "data") && flags.data !== true)
     throw new DavitError("conflict", `cannot deploy ${name}: without --data it would no longer see its data`, {
-      hint: `add --data. To do without the data, first run davit function rm ${name}; the volume stays`,
+      details: [{ message: `to do without the data, first run davit function rm ${name}; the volume stays` }],
+      hint,
     });
 }
 

@@ -36,6 +36,7 @@ export const FUNCTION_FLAGS = {
   ),
   publish: stringFlag("PORT", "serve it over HTTP on this port of every node"),
   ...RUN_FLAGS,
+  keepEnv: repeatableFlag("NAME", "keep the value that this environment variable had last in the deployed function"),
   secret: repeatableFlag(
     "NAME=SECRET",
     "set an environment variable to the value of a secret (see davit secret create)",

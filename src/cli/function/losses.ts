@@ -3,10 +3,11 @@
 
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { FILE_VARIABLES } from "../../core/model/function-files.ts";
-import { RUNTIME_VARIABLES } from "../../core/model/function.ts";
+import { DROPPED_LABEL_PREFIX, RUNTIME_VARIABLES } from "../../core/model/function.ts";
 import type { IngressSpec } from "../../core/model/ingress.ts";
 import { deployedMode } from "../../core/model/scale.ts";
-import type { ServiceSpec, StackSpec } from "../../core/model/service-spec.ts";
+import type { Labels, ServiceSpec, StackSpec } from "../../core/model/service-spec.ts";
+import { formatFlags } from "./complete-command.ts";
 import { type DeployedFunction, RUNTIME_PREFIX } from "./settings.ts";
 
 /** The Compose keys of a route's options, where they are not the field's name in snake case. */
@@ -22,9 +23,7 @@ export function findLosses({ service, job, backup }: DeployedFunction, stack: St
   const [next] = stack.services;
   if (next === undefined) return [];
   const kept = new Set(namedSettings(next));
-  const [had = 0, has = 0] = [service.mode, deployedMode(next, service.mode)].map((mode) =>
-    mode.kind === "replicated" ? mode.replicas : 0,
-  );
+  const { had, has } = replicaCounts(service, next);
   const [hadBytes = 0, hasBytes = 0] = [service, next].map(({ template }) => template.resources.limits.memoryBytes);
   const hasBackups = stack.volumes.some((volume) => volume.backup !== undefined);
   return [
@@ -36,6 +35,46 @@ export function findLosses({ service, job, backup }: DeployedFunction, stack: St
     ...(service.ingress ?? []).flatMap((route) => lossOfRoute(route, next)),
     ...namedSettings(service).filter((name) => !kept.has(name)),
   ];
+}
+
+/**
+ * Returns the labels that record the losses which a rollback does not undo. Each stays until its setting returns, so
+ * that the same deployment again changes nothing.
+ */
+export function droppedLabels({ service, job, backup }: DeployedFunction, stack: StackSpec): Labels {
+  const { had, has } = replicaCounts(service, stack.services[0] ?? service);
+  const schedule = job?.job?.schedule;
+  const settings = [
+    {
+      name: "backups",
+      isSet: stack.volumes.some((volume) => volume.backup !== undefined),
+      flags: backup?.cron === undefined ? {} : { backup: backup.repository, backupSchedule: backup.cron },
+    },
+    {
+      name: "schedule",
+      isSet: stack.services.some((spec) => spec.job !== undefined),
+      flags: { schedule: schedule?.cron, timezone: schedule?.timezone },
+    },
+    {
+      name: "replicas",
+      isSet: has !== 1,
+      flags: has < had && service.autoscale === undefined ? { replicas: had } : {},
+    },
+  ];
+  return Object.fromEntries(
+    settings.flatMap(({ name, isSet, flags }) => {
+      const label = `${DROPPED_LABEL_PREFIX}${name}`;
+      const value = formatFlags(flags) || service.labels[label];
+      return isSet || value === undefined ? [] : [[label, value]];
+    }),
+  );
+}
+
+function replicaCounts(deployed: ServiceSpec, next: ServiceSpec): { readonly had: number; readonly has: number } {
+  const [had = 0, has = 0] = [deployed.mode, deployedMode(next, deployed.mode)].map((mode) =>
+    mode.kind === "replicated" ? mode.replicas : 0,
+  );
+  return { had, has };
 }
 
 function lostVariables(deployed: ServiceSpec, next: ServiceSpec): readonly string[] {

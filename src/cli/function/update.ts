@@ -19,12 +19,14 @@ import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { findRecordedProject } from "../project/other-project.ts";
 import { sanitize } from "../render/sanitize.ts";
+import { completeCommand } from "./complete-command.ts";
 import { sendsIgnoredFiles } from "./compose-form.ts";
 import { loadForDeployment } from "./files-deploy.ts";
 import { folderContains, isPrivateName } from "./files-rules.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
+import { withKeptVariables } from "./keep-env.ts";
 import type { FunctionSource } from "./load.ts";
-import { findLosses } from "./losses.ts";
+import { droppedLabels, findLosses } from "./losses.ts";
 import { isFolder, readProject } from "./project.ts";
 import { type DeployedFunction, flagsOf, readNotes, withNewCode, withNotes } from "./settings.ts";
 
@@ -34,6 +36,8 @@ type Update = {
   readonly loaded: Awaited<ReturnType<typeof loadForDeployment>>;
   readonly keepsSettings: boolean;
   readonly losses: readonly string[];
+  /** Set if flags replace the settings of a deployed function. `isApplied` means that the update goes ahead. */
+  readonly hintOf?: (isApplied: boolean) => string;
 };
 
 /** These flags say what to deploy, and are no settings. */
@@ -43,7 +47,6 @@ const MAX_ENV_FILE_BYTES = 64 * 1024;
 export async function loadUpdate(context: CliContext, source: UpdateSource): Promise<Update> {
   const { name, path, root } = source;
   const kept = hasSettings(source.flags) ? undefined : await findSettingsToKeep(context, source);
-  const flags = { ...source.flags, ...(kept && flagsOf(kept, root)) };
   const deployed =
     kept ??
     (await readDeployed(context, name).catch(async (error: unknown) => {
@@ -51,21 +54,39 @@ export async function loadUpdate(context: CliContext, source: UpdateSource): Pro
       await loadForDeployment(context, source);
       throw error;
     }));
+  const flags = { ...(await withKeptVariables(context, source.flags, deployed)), ...(kept && flagsOf(kept, root)) };
   const secretFiles = deployed === undefined ? [] : findEnvFiles(deployed.service, source);
   const sendsIgnored = sendsIgnoredFiles(deployed?.service.template.container);
   const loaded = await loadForDeployment(context, { name, path, flags, secretFiles, sendsIgnored });
   if (kept !== undefined) checkKeepsFiles(name, kept.service, loaded.stack);
   const wranglerVariables = readProject(path, context.cwd).wrangler?.defaults.variables;
+  const dropped = deployed && droppedLabels(deployed, loaded.stack);
   const services = loaded.stack.services.map((spec) => {
     if (spec.job !== undefined) return kept?.job === undefined ? spec : withNewCode(kept.job, spec);
-    const service = kept === undefined ? spec : withNewCode(kept.service, spec);
+    const service =
+      kept === undefined ? { ...spec, labels: { ...spec.labels, ...dropped } } : withNewCode(kept.service, spec);
     return withNotes(service, deployed?.service, { flags, cwd: context.cwd, root, secretFiles, wranglerVariables });
   });
   if (kept !== undefined) printInfo(context, `${name} keeps its settings`);
   return {
     loaded: { ...loaded, stack: { ...loaded.stack, services } },
     keepsSettings: kept !== undefined,
-    losses: kept === undefined && deployed ? findLosses(deployed, loaded.stack) : [],
+    ...(kept === undefined && deployed ? describeLosses(context, source, deployed, loaded.stack) : { losses: [] }),
+  };
+}
+
+function describeLosses(
+  { cwd, cluster }: CliContext,
+  { path, root, flags }: UpdateSource,
+  deployed: DeployedFunction,
+  stack: StackSpec,
+): Pick<Update, "losses" | "hintOf"> {
+  const next = stack.services[0] ?? deployed.service;
+  const update = { deployed, next, given: flags, path, root, cwd, cluster: cluster.current };
+  return {
+    losses: findLosses(deployed, stack),
+    hintOf: (isApplied) =>
+      `flags replace all settings. To keep the other flags, run: ${sanitize(completeCommand(update, isApplied))}`,
   };
 }
 
@@ -73,11 +94,11 @@ export async function loadUpdate(context: CliContext, source: UpdateSource): Pro
 export async function confirmLosses(
   context: CliContext,
   name: string,
-  losses: readonly string[],
+  { losses, hintOf }: Update,
   isDryRun: boolean,
 ): Promise<boolean> {
-  if (losses.length === 0) return true;
-  const hint = "flags replace all settings. To keep them, repeat their flags, or deploy without any";
+  if (losses.length === 0 || hintOf === undefined) return true;
+  const hint = hintOf(!isDryRun && !context.canPrompt);
   printInfo(context, `warning: ${name} loses ${sanitize(losses.join(", "))}\nhint: ${hint}`);
   if (isDryRun || !context.canPrompt || (await askYesNo(context, "Deploy anyway?"))) return true;
   printInfo(context, "nothing was changed");

@@ -120,3 +120,9 @@ export function stopTimeoutMs({
 export function functionStackName(name: string): string {
   return `fn-${name}`;
 }
+
+/**
+ * A label that starts so names a setting that an update has dropped and that no rollback restores, such as "backups".
+ * Its value has the flags that set it.
+ */
+export const DROPPED_LABEL_PREFIX = "davit-function-dropped-";

@@ -143,3 +143,15 @@ test.each([
     "The function did not answer in time.\n",
   ]);
 });
+
+test("the hint for an update with one variable keeps the other settings, and a rollback names dropped backups", async () => {
+  write({ "one.ts": "export default { fetch: () => new Response(`${process.env.URL} ${process.env.GREETING}`) };" });
+  const said = async (line: string): Promise<string> =>
+    (await cluster.coordinator.cli(line.split(" "), { cwd })).stderr;
+  await davit("function deploy one.ts --host one.test -e URL=x --data --backup n2:/srv/b --backup-schedule @daily");
+  await davit(/run: davit (.*)/.exec(await said("function deploy one.ts -e GREETING=hi"))?.[1] ?? "");
+  expect(await answers("one.test", "/")).toEqual(["x hi"]);
+  expect(await said("function deploy one.ts --host one.test --data")).toContain("its backups");
+  expect(await said("rollback one")).toContain("Deploy it with --backup n2:/srv/b");
+  expect(await answers("one.test", "/")).toEqual(["x hi"]);
+});

@@ -3,7 +3,7 @@
 // migration and the updates that wait for it go back together, even if they are from different deployments. Pure.
 
 import type { DeployStepView } from "../../../contract/stacks.ts";
-import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
+import { rollbackWarnings } from "../../facts/rollback-warnings.ts";
 import { servicesAwaiting } from "../../facts/completion.ts";
 import { currentVersion } from "../../facts/current-version.ts";
 import { isPausedByFailure } from "../../facts/rollouts.ts";
@@ -42,7 +42,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
         warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
       warnings.push(
-        ...changedVolumeWarnings(current.spec, target.spec),
+        ...rollbackWarnings(current.spec, target.spec),
         ...writtenFileWarnings(state, current.spec, target.spec),
       );
       checkNothingRemoved(state, service, target.version);

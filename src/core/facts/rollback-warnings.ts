@@ -1,0 +1,15 @@
+// Tells what a rollback does not bring back, because it is no part of a service's version. Pure.
+
+import { DROPPED_LABEL_PREFIX } from "../model/function.ts";
+import type { ServiceSpec } from "../model/service-spec.ts";
+import { changedVolumeWarnings } from "./changed-volumes.ts";
+
+export function rollbackWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
+  const dropped = Object.entries(current.labels)
+    .filter(([label, flags]) => label.startsWith(DROPPED_LABEL_PREFIX) && target.labels[label] !== flags)
+    .map(
+      ([label, flags]) =>
+        `${current.name} does not get back its ${label.slice(DROPPED_LABEL_PREFIX.length)}, which the update dropped. Deploy it with ${flags} and its other flags`,
+    );
+  return [...changedVolumeWarnings(current, target), ...dropped];
+}
