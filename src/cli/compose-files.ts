@@ -307,7 +307,10 @@ export async function loadWithBundles(
       const id = JSON.stringify([path, start, hasData]);
       if (!bundles.has(id)) bundles.set(id, await prepareFunction(path, cwd, start, hasData));
       const bundle = bundles.get(id);
-      const rule = { omitsIgnored: forms === undefined ? omitsIgnored : forms.get(key)?.sendsIgnored !== true };
+      const rule = {
+        omitsIgnored: forms === undefined ? omitsIgnored : forms.get(key)?.sendsIgnored !== true,
+        ...(forms?.get(key)?.keepsMemory === true && { memoryBytes: undefined }),
+      };
       byService.set(key, bundle?.project ? { ...bundle, project: { ...bundle.project, ...rule } } : bundle);
     }
     return loadStack({ ...input, findBundle: (_path, _start, _hasData, key) => byService.get(key) });

@@ -301,3 +301,16 @@ test("a Compose file with a project is checked without a coordinator", async () 
   expect(await cli.run("stack", "config")).toBe(0);
   expect(cli.screen).not.toContain("bundled");
 });
+
+test.each([
+  ["the earlier", "mem_limit: 256m, ", 256],
+  ["its own", "", 512],
+])("a Compose file leaves Next.js with %s default memory limit unchanged", async (_, limit, mebibytes) => {
+  const compose = `{name: fn-shop, services: {shop: {${limit}x-davit: {function: .}}}}`;
+  const build = { "package.json": '{"dependencies": {"next": "1"}}', ".next/standalone/server.js": HELLO };
+  const { run, write, spec } = await cluster({ ...build, "compose.yaml": compose });
+  await run("deploy --detach");
+  write("compose.yaml", compose.replace(limit, ""));
+  expect(await run("deploy --detach")).toContain("nothing to change");
+  expect((await spec()).template.resources.limits.memoryBytes).toBe(mebibytes * 2 ** 20);
+});

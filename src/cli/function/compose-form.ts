@@ -4,11 +4,19 @@
 import type { DavitClient } from "../../client/types.ts";
 import type { LoadResult } from "../../compose/load.ts";
 import { FILE_VARIABLES, functionHas } from "../../core/model/function-files.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
+import { FUNCTION_MEMORY_BYTES, isServerlessFunction } from "../../core/model/function.ts";
 import type { ContainerSpec } from "../../core/model/service-spec.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */
-export type DeployedForms = ReadonlyMap<string, { readonly isBundle: boolean; readonly sendsIgnored: boolean }>;
+export type DeployedForms = ReadonlyMap<
+  string,
+  {
+    readonly isBundle: boolean;
+    readonly sendsIgnored: boolean;
+    /** Whether it has the usual default limit. It keeps that, although its framework has a higher default today. */
+    readonly keepsMemory: boolean;
+  }
+>;
 
 /** Whether an earlier release has deployed the function with the files that Git ignores. It may need them. */
 export function sendsIgnoredFiles(container: ContainerSpec | undefined): boolean {
@@ -18,10 +26,14 @@ export function sendsIgnoredFiles(container: ContainerSpec | undefined): boolean
 export async function findDeployedForms(client: DavitClient, stack: string): Promise<DeployedForms> {
   const functions = (await client("GET /v1/services", { stack })).filter(isServerlessFunction);
   const forms = functions.map(async ({ id, name }) => {
-    const { container } = (await client("GET /v1/services/{ref}", { ref: id })).spec.template;
+    const { container, resources } = (await client("GET /v1/services/{ref}", { ref: id })).spec.template;
     return [
       name.slice(stack.length + 1),
-      { isBundle: !(FILE_VARIABLES.start in container.env), sendsIgnored: sendsIgnoredFiles(container) },
+      {
+        isBundle: !(FILE_VARIABLES.start in container.env),
+        sendsIgnored: sendsIgnoredFiles(container),
+        keepsMemory: resources.limits.memoryBytes === FUNCTION_MEMORY_BYTES,
+      },
     ] as const;
   });
   return new Map(await Promise.all(forms));

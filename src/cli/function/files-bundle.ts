@@ -8,6 +8,7 @@ import { dirname, join, relative, resolve } from "node:path";
 import type { CollectedFiles, FileRequest, FunctionProject } from "../../compose/x-davit/function-files.ts";
 import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "../../core/model/function.ts";
 import { type BundleAnalysis, bundleFunction, type BundleResult, type ModulePaths, readSource } from "./bundle.ts";
+import { pitfallWarnings } from "./built/pitfalls.ts";
 import { PATH_PLACEHOLDERS, usesOwnPath, withModulePaths } from "./files-rules.ts";
 import { collectFiles, ownSourcesOf, type Project, projectRootOf } from "./files.ts";
 import { withoutIgnored } from "./ignored-files.ts";
@@ -117,6 +118,7 @@ export function functionProject(
       last = { files: withoutIgnored(root, files, request), code };
       return last.files;
     },
+    warningsFor: (spec) => pitfallWarnings(root, spec),
     collectedEntries: () => last?.files.entries ?? [],
     collectedCode: () => last?.code ?? new Map(),
   };

@@ -54,7 +54,7 @@ export const FUNCTION_FLAGS = {
   },
   idle: stringFlag("TIME", "stop all tasks after this time without connections; the next request starts them"),
   ...SCALE_FLAGS,
-  memory: stringFlag("SIZE", "memory limit of each task (default: 256m)"),
+  memory: stringFlag("SIZE", "memory limit of each task (default: 256m, or 512m for Next.js)"),
   cpus: stringFlag("NUMBER", "CPU limit of each task, such as 0.5 (default: none)"),
   schedule: stringFlag("CRON", 'call its scheduled handler at these times, such as "0 3 * * *"'),
   timezone: stringFlag("ZONE", "time zone of the schedule, such as Europe/Berlin (default: UTC)"),

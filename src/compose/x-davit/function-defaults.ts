@@ -1,7 +1,8 @@
 // Applies default Compose keys to a serverless function, and rejects the keys that it cannot have. A function is a
 // service with `x-davit.function`, which runs a source file instead of an image. Pure.
 
-import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
+import { FUNCTION_IMAGE, FUNCTION_MEMORY_BYTES, FUNCTION_PORT } from "../../core/model/function.ts";
+import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
 
@@ -15,7 +16,7 @@ const COMMON_DEFAULTS: readonly KeyDefault[] = [
   ["read_only", "true"],
   ["cap_drop", "ALL"],
   ["security_opt", "no-new-privileges:true"],
-  ["mem_limit", "256m", "deploy.resources.limits.memory"],
+  ["mem_limit", String(FUNCTION_MEMORY_BYTES), "deploy.resources.limits.memory"],
 ];
 /**
  * Defaults for functions that serve requests. All new tasks start at once, and an old task stops only when its
@@ -47,6 +48,24 @@ export function withFunctionDefaults(reader: ComposeReader, serviceName: string,
   // Remove the job keys. They apply to a separate job that is created for the function's scheduled runs.
   const serviceExtension = ["schedule", "after", "job"].reduce(withoutEntry, withDefaultRoutePorts(extension));
   return [...COMMON_DEFAULTS, ...SERVER_DEFAULTS].reduce(withDefault, withEntry(map, "x-davit", serviceExtension));
+}
+
+/** Applies a framework's memory limit, unless the file limits the service's memory or swap. */
+export function withDefaultMemory(
+  spec: ServiceSpec,
+  file: MapNode,
+  key: string,
+  memoryBytes: number | undefined,
+): ServiceSpec {
+  const services = get(file, "services");
+  const written = services?.kind === "map" ? get(services, key) : undefined;
+  const limitPaths = ["mem_limit", "memswap_limit", "deploy.resources.limits.memory"];
+  if (memoryBytes === undefined || limitPaths.some((path) => nodeAt(written, path) !== undefined)) return spec;
+  const { resources } = spec.template;
+  return {
+    ...spec,
+    template: { ...spec.template, resources: { ...resources, limits: { ...resources.limits, memoryBytes } } },
+  };
 }
 
 /** Returns the value at a dotted path such as `deploy.mode`. */

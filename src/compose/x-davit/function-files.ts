@@ -87,6 +87,10 @@ export type FunctionProject = {
   /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
   readonly isEarlierForm: boolean;
   readonly omitsIgnored?: boolean;
+  /** Returns the warnings about settings with which the project's packages do not work. */
+  readonly warningsFor?: (spec: ServiceSpec) => readonly string[];
+  /** The default memory limit, if the project's framework needs more than the usual one. */
+  readonly memoryBytes?: number | undefined;
   /** Set if the folder is sent as it is. `caches` are the folders among its files that each task can write. */
   readonly asIs?: { readonly variables: Readonly<Record<string, string>>; readonly caches: readonly string[] };
 };

@@ -16,7 +16,7 @@ import type { ServiceContext } from "../spec/service-context.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { FUNCTION_DATA_KEYS, withData } from "./function-data.ts";
-import { nodeAt } from "./function-defaults.ts";
+import { nodeAt, withDefaultMemory } from "./function-defaults.ts";
 import { FUNCTION_FILE_KEYS, type FunctionProject, withFiles, type BundleMessage } from "./function-files.ts";
 import { type WorkerDefaults, withWorkerSchedule, workerVariables } from "./function-worker.ts";
 import { hasJobKeys, DEFAULT_JOB_RESTART_POLICY, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
@@ -81,13 +81,16 @@ export function withFunctions(
     const context = { ...stackContext, serviceKey: key };
     const path = `services.${key}`;
     const functionPath = `${path}.x-davit.function`;
-    const worker = findBundleOf(context, node)?.worker;
+    const { worker, project } = findBundleOf(context, node) ?? {};
+    const sized = withDefaultMemory(spec, context.merged, key, project?.memoryBytes);
     const specWithCode = withRouteTimeouts(
       context,
-      withVariables(withCode(context, spec, node, functionPath), workerVariables(worker, spec.template.container)),
+      withVariables(withCode(context, sized, node, functionPath), workerVariables(worker, spec.template.container)),
       extension,
       path,
     );
+    for (const text of project?.warningsFor?.(specWithCode) ?? [])
+      context.reader.reportWarning(node.at, functionPath, text);
     const extensionWithSchedule =
       spec.job === undefined ? withWorkerSchedule(context.reader, extension, worker, functionPath) : extension;
     const keys = readJobKeys(context.reader, extensionWithSchedule, path);

@@ -126,3 +126,6 @@ export function functionStackName(name: string): string {
  * Its value has the flags that set it.
  */
 export const DROPPED_LABEL_PREFIX = "davit-function-dropped-";
+
+/** The default memory limit of a function. */
+export const FUNCTION_MEMORY_BYTES = 256 * 1024 * 1024;

@@ -32,6 +32,7 @@ const PROJECTS: readonly Project[] = [
   { name: "react-router", pages: SERVER, posts: POSTS },
   { name: "sveltekit", pages: SERVER, posts: POSTS },
   { name: "astro", devOrigin: "http://astro.test", pages: SERVER, posts: POSTS },
+  { name: "tanstack", pages: { "/": "/assets/", "/robots.txt": "User-agent" } },
   { name: "astro-static", pages: { ...HOME, "/about/": "about" } },
   { name: "vite", pages: { "/": "/assets/", "/orders/7": "/assets/" } },
   { name: "express", pages: { ...HOME, "/socket.io/?EIO=4&transport=polling": "sid" }, posts: POSTS },
@@ -214,4 +215,9 @@ test("a database in the project's folder needs --data, and then outlasts an upda
   await textOf(ask("/form", form));
   await deploy("notes", "drizzle", "--data", "--env", "VERSION=2");
   expect(await textOf(ask("/"))).toBe("home rows=1");
+});
+
+test("Socket.IO with two replicas is told to use --sticky", async () => {
+  expect(await deploy("chat", "express", "--replicas", "2")).toContain("Add --sticky");
+  expect(await deploy("chat", "express", "--replicas", "2", "--sticky")).not.toContain("warning:");
 });

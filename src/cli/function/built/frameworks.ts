@@ -1,4 +1,4 @@
-// Lists where frameworks put their builds, and how these start. This table is all that davit knows about single
+// Lists where frameworks put their builds, and how these start. These tables are all that davit knows about single
 // frameworks. The first row counts whose package the project names and whose file exists.
 
 import type { HashedAssets } from "../../../core/model/function-files.ts";
@@ -16,6 +16,10 @@ export type Framework = {
   /** Folders of the build that only development needs. */
   readonly unused?: readonly string[];
   readonly hashedAssets?: HashedAssets;
+  /** Set if `file` only exports a handler, and leaves this folder of static files to another server. */
+  readonly assets?: string;
+  /** The default memory limit, if the usual one is too low. */
+  readonly memoryBytes?: number;
   /** The variable for the server's own URL. Without it, the server expects HTTPS, which `function dev` lacks. */
   readonly originVariable?: string;
   readonly isSinglePage?: true;
@@ -27,6 +31,8 @@ const NEXT = {
   packages: ["next"],
   caches: [".next/cache", ".next/server/route-cache"],
   hashedAssets: { folder: ".next/static", urlPath: "/_next/static/" },
+  // Scaling one photo takes a task beyond 256 MiB.
+  memoryBytes: 512 * 1024 * 1024,
 };
 const REMIX = { file: "build/server/index.js", hashedAssets: { folder: "build/client/assets", urlPath: "/assets/" } };
 const NITRO = { file: ".output/server/index.mjs", only: { ".output": ".output" } };
@@ -60,9 +66,50 @@ export const FRAMEWORKS: readonly Framework[] = [
     needs: "no adapter, or @astrojs/node in standalone mode",
   },
   { packages: ["astro"], file: "dist/index.html" },
+  { packages: ["@tanstack/react-start"], file: "dist/server/server.js", assets: "dist/client" },
   { packages: ["@nestjs/core"], file: "dist/main.js" },
   { packages: ["vite", "@vue/cli-service"], file: "dist/index.html", isSinglePage: true },
   { packages: ["react-scripts"], file: "build/index.html", isSinglePage: true },
+];
+
+/** A warning for a function with a route, if its project depends on one of `packages` and all conditions hold. */
+export type Pitfall = {
+  readonly packages: readonly string[];
+  /** The project is sent as it is. A single file of it does not run the framework. */
+  readonly whenWhole?: true;
+  /** The requests of one client can reach several tasks. */
+  readonly whenSpread?: true;
+  /** None of these variables is set. */
+  readonly whenUnset?: readonly string[];
+  /** A source file with such a path has such a text. */
+  readonly whenSource?: { readonly path: RegExp; readonly text: RegExp };
+  /** ORIGIN stands for the function's public address, and FILE for that source file. */
+  readonly warning: string;
+};
+
+export const PITFALLS: readonly Pitfall[] = [
+  {
+    packages: ["socket.io", "@nestjs/platform-socket.io"],
+    whenSpread: true,
+    warning:
+      "Socket.IO fails if a client reaches several tasks. Add --sticky, or in a Compose file sticky: true to the route",
+  },
+  {
+    packages: ["next-auth"],
+    whenWhole: true,
+    whenUnset: ["AUTH_URL", "NEXTAUTH_URL"],
+    warning: "next-auth sends visitors to localhost. Set the variable NEXTAUTH_URL=ORIGIN",
+  },
+  {
+    packages: ["next"],
+    whenWhole: true,
+    whenSource: {
+      path: /\/route\.[jt]sx?$/,
+      text: /new URL\(.{1,200},\s*req\w*\.(?:url|nextUrl)\b|\.nextUrl\.origin\b/,
+    },
+    warning:
+      "FILE builds an address from the request's URL, in which Next.js names localhost. Use ORIGIN or the header Host instead",
+  },
 ];
 
 /** Where other tools put their builds. */

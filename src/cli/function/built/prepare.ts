@@ -146,7 +146,8 @@ function prepareServer(
   if (mayBundle && unsupported.problems.length > 0) return undefined;
   const writes = { places: texts.flatMap(findProjectWrites), areOutsideData: writesOutsideData(texts) };
   const code = bundleOf(loaderCode(server, owner !== undefined || !own.hasDefaultExport));
-  const project = functionProject(root, { assets: undefined, writes, isEarlierForm: false }, (request) => {
+  const assets = server.assets === undefined ? undefined : { folder: join(root, server.assets) };
+  const project = functionProject(root, { assets, writes, isEarlierForm: false }, (request) => {
     const files = collect({ root, server, own, written }, request);
     const link = { kind: "link", path: DATA_LINK, to: DATA_FOLDER } as const;
     return {
@@ -169,7 +170,7 @@ function prepareServer(
   };
   return {
     files: code,
-    project: { ...project, asIs: { variables, caches: framework?.caches ?? [] } },
+    project: { ...project, memoryBytes: framework?.memoryBytes, asIs: { variables, caches: framework?.caches ?? [] } },
     summary: `the function's entry is ${[relative(cwd, join(root, entry)), ...command.words.slice(1)].join(" ")}`,
     problems: unsupported.problems,
     warnings: [...unsupported.warnings, ...warnings.map((message) => ({ message }))],

@@ -16,6 +16,8 @@ export type Server = Program & {
   readonly kind: "server";
   readonly command: Command;
   readonly framework: Framework | undefined;
+  /** The folder that davit serves before it calls the program. */
+  readonly assets?: string | undefined;
 };
 export type Start =
   | Server
@@ -30,11 +32,15 @@ export function findStart(root: string, start: string, guess: string | undefined
   const { scripts = {}, dependencies, devDependencies } = readManifest(root);
   const names = { ...dependencies, ...devDependencies };
   const known = FRAMEWORKS.filter(({ packages }) => packages.some((name) => name in names));
-  const built = findBuilds(root, known);
+  // A build that is only a handler starts like any other file, and only if the project has no server of its own for it.
+  const { handlers = [], built = [] } = Object.groupBy(findBuilds(root, known), ({ assets }) =>
+    assets === undefined ? "built" : "handlers",
+  );
   const server = (program: Program, command: Command): Server => {
     const framework =
       built.find(({ file }) => file === program.entry) ?? built.find((row) => row.only === undefined && !isSite(row));
-    return { kind: "server", ...program, command, framework };
+    const assets = handlers.find((row) => row.file === program.entry && isFolder(join(root, row.assets ?? "")))?.assets;
+    return { kind: "server", ...program, command, framework, assets };
   };
   if (start !== START_AUTO) {
     const command = parseCommand(start, scripts);
@@ -54,12 +60,15 @@ export function findStart(root: string, start: string, guess: string | undefined
   const namesFile = SOURCE_FILE_PATTERN.test(word) || BUILD_FOLDERS.includes(topFolderOf(join(word)));
   if (hasBuild && namesFile) return missingBuild({ packages: [], file: join(word) });
   const guessed = guess && server({ entry: relative(root, guess) }, NO_COMMAND);
-  if (guessed && looksLikeServer(guess)) return guessed;
+  // A server among the sources of a built handler is a part of that build.
+  if (guessed && looksLikeServer(guess) && (handlers.length === 0 || topFolderOf(guessed.entry) !== "src"))
+    return guessed;
   const source = findNamedSource(root, script);
   if (source !== undefined)
     return program === undefined
       ? server(source, { ...script, words: [source.entry], ignored: [...script.ignored, word] })
       : server(program, script);
+  if (handlers[0] !== undefined) return server({ entry: handlers[0].file }, NO_COMMAND);
   if (framework !== undefined) return { kind: "site", framework };
   if (hasBuild && known[0] !== undefined) return missingBuild(known[0]);
   if (hasFinishedPage(root)) return { kind: "none" };
@@ -90,7 +99,7 @@ function missingBuild({ file, needs }: Framework): Start {
   const advice = needs === undefined ? "" : `. The project needs ${needs}`;
   return {
     kind: "none",
-    missingBuild: `the project is not built: ${topFolderOf(file)} has no server and no site. Run its build script, or add --build${advice}`,
+    missingBuild: `the project is not built: ${topFolderOf(file)} has no server and no site. Run its build script, or add --build${advice}. If the build is elsewhere, name its server with --start FILE`,
   };
 }
 
