@@ -3,8 +3,9 @@
 
 import type { DavitClient } from "../../client/types.ts";
 import type { LoadResult } from "../../compose/load.ts";
+import { FUNCTION_MEMORY_BYTES } from "../../compose/x-davit/function-defaults.ts";
 import { FILE_VARIABLES, functionHas } from "../../core/model/function-files.ts";
-import { FUNCTION_MEMORY_BYTES, isServerlessFunction } from "../../core/model/function.ts";
+import { isServerlessFunction } from "../../core/model/function.ts";
 import type { ContainerSpec } from "../../core/model/service-spec.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */

@@ -1,7 +1,7 @@
 // Applies default Compose keys to a serverless function, and rejects the keys that it cannot have. A function is a
 // service with `x-davit.function`, which runs a source file instead of an image. Pure.
 
-import { FUNCTION_IMAGE, FUNCTION_MEMORY_BYTES, FUNCTION_PORT } from "../../core/model/function.ts";
+import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
@@ -9,6 +9,8 @@ import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry,
 /** A default value for a key. The default is not applied if the file sets `path` or any of the `overridingPaths`. */
 type KeyDefault = readonly [path: string, value: string, ...overridingPaths: string[]];
 
+/** The default memory limit of a function. */
+export const FUNCTION_MEMORY_BYTES = 256 * 1024 * 1024;
 const FORBIDDEN_KEYS = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
 const COMMON_DEFAULTS: readonly KeyDefault[] = [
   ["image", FUNCTION_IMAGE],

@@ -1,8 +1,13 @@
 // Tells what a rollback does not bring back, because it is no part of a service's version. Pure.
 
-import { DROPPED_LABEL_PREFIX } from "../model/function.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { changedVolumeWarnings } from "./changed-volumes.ts";
+
+/**
+ * A label with this prefix names a setting that a function's update has dropped and that no rollback restores, such as
+ * "backups". Its value has the flags that set it.
+ */
+export const DROPPED_LABEL_PREFIX = "davit-function-dropped-";
 
 export function rollbackWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
   const dropped = Object.entries(current.labels)

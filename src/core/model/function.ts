@@ -120,12 +120,3 @@ export function stopTimeoutMs({
 export function functionStackName(name: string): string {
   return `fn-${name}`;
 }
-
-/**
- * A label that starts so names a setting that an update has dropped and that no rollback restores, such as "backups".
- * Its value has the flags that set it.
- */
-export const DROPPED_LABEL_PREFIX = "davit-function-dropped-";
-
-/** The default memory limit of a function. */
-export const FUNCTION_MEMORY_BYTES = 256 * 1024 * 1024;
