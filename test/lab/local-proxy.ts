@@ -5,13 +5,17 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { IngressSpec, TrustedProxies } from "../../src/core/model/ingress.ts";
-import { parseWorkers } from "../../workers/agent/network/ingress/parse-runtime.ts";
-import { createProxySocket, MASTER } from "../../workers/agent/network/ingress/proxy-socket.ts";
+import { parseWorkers, parseSamples } from "../../workers/agent/network/ingress/parse-runtime.ts";
+import { createProxySocket, MASTER, type ProxySocket } from "../../workers/agent/network/ingress/proxy-socket.ts";
 import { viewOf } from "../agent/firewall/views.ts";
-import { endpoint, IngressHost, pemFor, view } from "../agent/ingress/controller-fixture.ts";
+import { endpoint, IngressHost, pemFor, view, type IngressService } from "../agent/ingress/controller-fixture.ts";
 import { waitUntil } from "./cluster.ts";
+import { isHoldBackend } from "../../workers/agent/network/ingress/hold.ts";
+import { RunningProxy } from "../../workers/agent/network/ingress/running-proxy.ts";
+import { proxyConfig } from "../../workers/agent/network/ingress/proxy-config.ts";
 
 export const PROXY_ADDRESS = "127.80.0.1";
+const TASK = endpoint("127.0.0.1");
 
 export class LocalProxy {
   /** The directory of the files, as the proxy sees it. */
@@ -20,6 +24,9 @@ export class LocalProxy {
   readonly #program: string;
   readonly #root: string;
   #child: ReturnType<typeof spawn> | undefined;
+  readonly #socket: ProxySocket;
+  #routes: readonly IngressSpec[] = [];
+  #gap: IngressService["gap"];
   log = "";
 
   /** `root` is the file system in which the program runs, such as that of a lab host. */
@@ -27,6 +34,7 @@ export class LocalProxy {
     this.#program = program;
     this.#root = root;
     this.directory = mkdtempSync(`${root}/tmp/davit-proxy-`).slice(root.length);
+    this.#socket = createProxySocket(`${root}${this.directory}/master.sock`);
   }
 
   /** Starts or reloads the proxy. All routes lead to 127.0.0.1. */
@@ -53,17 +61,39 @@ export class LocalProxy {
     });
   }
 
+  /** Begins or ends a planned gap with the agent's own commands. */
+  async setGap(isInGap: boolean): Promise<void> {
+    this.#gap = isInGap ? { skippedTaskIds: [TASK.taskId] } : undefined;
+    const config = proxyConfig(view({ web: { routes: this.#routes, endpoints: [TASK], gap: this.#gap } }));
+    const pool = JSON.parse(
+      [...this.#host.stateFiles.texts, ...this.#host.files.texts].find(([, text]) =>
+        text.includes('"backends"'),
+      )?.[1] ?? "",
+    );
+    const proxy = new RunningProxy(this.#socket, { directory: this.directory, runtimeDirectory: this.directory });
+    const workers = parseWorkers(await this.#socket.send(MASTER, "show proc"));
+    const { errors } = await proxy.sync(workers, {
+      config: { ...config, certificates: [] },
+      pool,
+      settingsSignature: "",
+    });
+    if (errors.length > 0) throw new Error(errors.join("\n"));
+  }
+
+  untilHeld(count: number): Promise<number> {
+    return waitUntil(`${count} requests are held`, 30_000, async () => {
+      const samples = parseSamples(await this.#socket.send((await this.#workerPid()) ?? "", "show stat -1 2 -1"));
+      return [...samples].reduce((sum, [name, { open }]) => sum + (isHoldBackend(name) ? open : 0), 0) === count;
+    });
+  }
+
   async stop(): Promise<void> {
     if (this.#child?.exitCode === null && this.#child.kill()) await once(this.#child, "exit");
     rmSync(this.#root + this.directory, { recursive: true });
   }
 
   async #workerPid(): Promise<string | undefined> {
-    return parseWorkers(
-      await createProxySocket(`${this.#root}${this.directory}/master.sock`)
-        .send(MASTER, "show proc")
-        .catch(() => ""),
-    ).currentPid;
+    return parseWorkers(await this.#socket.send(MASTER, "show proc").catch(() => "")).currentPid;
   }
 
   async #writeFiles(routes: readonly IngressSpec[], trustedProxies: TrustedProxies | undefined): Promise<void> {
@@ -74,7 +104,8 @@ export class LocalProxy {
       pem: pemFor(host),
     }));
     const mesh = { ...viewOf([]).mesh, ...(trustedProxies && { trustedProxies }) };
-    const web = { routes, endpoints: [endpoint("127.0.0.1")] };
+    this.#routes = routes;
+    const web = { routes, endpoints: [TASK], gap: this.#gap };
     await this.#host.newController().apply(view({ web }, { certificates, mesh }));
     for (const [name, text] of [...this.#host.files.texts, ...this.#host.proxy.runtimeFiles.texts]) {
       const localText = text

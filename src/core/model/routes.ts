@@ -184,6 +184,11 @@ export type IngressRoutes = {
    * then send no health checks to the tasks, and keep no idle connections to them.
    */
   readonly sleepsLightly?: true;
+  /**
+   * Set while davit replaces the service's tasks: requests wait if no task is ready. The skipped tasks get no more
+   * requests, but stay endpoints for the clients that cannot be held.
+   */
+  readonly gap?: { readonly skippedTaskIds: readonly TaskId[] };
 };
 
 /** A TLS certificate for the ingress. Key: "secret/certificate/<name>". */

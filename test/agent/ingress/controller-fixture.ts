@@ -4,7 +4,7 @@
 import { newCaCertificate, newCertificate, newKey } from "../../../src/certificates/x509.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { asId } from "../../../src/core/model/ids.ts";
-import type { Endpoint } from "../../../src/core/model/routes.ts";
+import type { Endpoint, IngressRoutes } from "../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { createHasher } from "../../../src/system/hasher.ts";
 import { IngressController } from "../../../workers/agent/network/ingress/ingress-controller.ts";
@@ -71,6 +71,7 @@ export type IngressService = {
   readonly routes: readonly IngressSpec[];
   readonly endpoints?: readonly Endpoint[];
   readonly maintenance?: boolean;
+  readonly gap?: IngressRoutes["gap"];
 };
 
 /** Builds a node's network view from services keyed by ID. */
@@ -78,12 +79,13 @@ export function view(services: Readonly<Record<string, IngressService>>, more: P
   const all = Object.entries(services);
   return {
     services: all.map(([id, { endpoints = [] }]) => ({ kind: "service", serviceId: asId(id), name: id, endpoints })),
-    ingress: all.map(([id, { routes, maintenance = false }]) => ({
+    ingress: all.map(([id, { routes, maintenance = false, gap }]) => ({
       kind: "ingress",
       serviceId: asId(id),
       name: id,
       maintenance,
       routes,
+      gap,
     })),
     mesh: {},
     certificates: [],

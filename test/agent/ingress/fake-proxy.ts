@@ -273,7 +273,14 @@ function readBackends(config: string): Worker["backends"] {
       });
     const socketServer = /^ {2}server (\S+) unix@/.exec(line)?.[1];
     if (socketServer !== undefined)
-      servers.set(socketServer, { address: "-", port: "0", weight: 1, isOut: false, used: 0, idle: 0 });
+      servers.set(socketServer, {
+        address: "-",
+        port: "0",
+        weight: 1,
+        isOut: line.endsWith(" disabled"),
+        used: 0,
+        idle: 0,
+      });
     const slots = /^ {2}server-template s (\d+)-(\d+)/.exec(line);
     for (let at = Number(slots?.[1]); at <= Number(slots?.[2]); at++)
       servers.set(`s${at}`, { address: "0.0.0.0", port: "1", weight: 1, isOut: true, used: 0, idle: 0 });

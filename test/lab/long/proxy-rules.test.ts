@@ -9,11 +9,13 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import type { IngressSpec, TrustedProxies } from "../../../src/core/model/ingress.ts";
 import { parseAccessLine } from "../../../workers/agent/network/ingress/access-log.ts";
 import { BUSY_WRITES_PER_SECOND } from "../../../workers/agent/network/ingress/render-second-pass.ts";
-import { route } from "../../agent/ingress/controller-fixture.ts";
+import { route, pemFor } from "../../agent/ingress/controller-fixture.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LocalProxy, PROXY_ADDRESS } from "../local-proxy.ts";
 import { runCommand } from "../run-command.ts";
+import { overHttp2, overTls } from "../ingress-callers.ts";
+import { createServer as createTlsServer } from "node:tls";
 
 const PROGRAMS = process.env["LAB_HAPROXY"]?.split(":");
 const BALANCER = "127.0.0.1";
@@ -86,6 +88,73 @@ describe.each(PROGRAMS ?? ["n1", "n2"])("the HAProxy of %s", (name) => {
     expect(proxy.log.replaceAll(/.*no SSL certificate.*/g, "")).not.toMatch(/WARNING.*(config|parsing)/);
     return { proxy, requests, routeWith };
   }
+
+  describe("in a planned gap", () => {
+    test.each(["--http1.1", "--http2"])(
+      "held requests arrive once and are logged once, also if a reload follows, unless their client has left (%s)",
+      async (version) => {
+        const options = { tls: "internal", accessLog: true, responseTimeoutMs: 2_000 } as const;
+        const { proxy, requests, routeWith } = await start([options]);
+        await proxy.setGap(true);
+        const answers = [
+          curl([version, "https://a.test/read"]),
+          curl([version, "-d", "x".repeat(100_000), "https://a.test/write"]),
+        ];
+        expect(statusesOf(await curl([version, "-m3", "-d", "x", "https://a.test/left"]))).toEqual(["000"]);
+        await proxy.untilHeld(2);
+        expect(requests).toEqual([]);
+        await proxy.setGap(false);
+        await proxy.serve([routeWith(options)]);
+        expect(statusesOf((await Promise.all(answers)).join(""))).toEqual(["200", "200"]);
+        expect(requests.map(({ head }) => head.split(" ")[1]).sort()).toEqual(["/read", "/write"]);
+        expect(requests[0]?.head).toContain("x-forwarded-proto: https");
+        await waitUntil(
+          "the requests are logged",
+          30_000,
+          async () => /\/write/.test(proxy.log) && /\/read/.test(proxy.log),
+        );
+        expect(proxy.log.match(/\/(read|write) /g)).toHaveLength(2);
+      },
+    );
+
+    test("a held request still needs the route's password", async () => {
+      const { proxy } = await start([{ users: [{ name: "ann", hash: "$6$salt$none" }] }]);
+      await proxy.setGap(true);
+      const answered = curl(["http://a.test/"]);
+      await proxy.untilHeld(1);
+      await proxy.setGap(false);
+      expect(statusesOf(await answered)).toEqual(["401"]);
+    });
+
+    test("a thousand requests are held, and the next gets the route's page with Retry-After", async () => {
+      const { proxy, requests } = await start([{ errorPages: { "503": "sorry" } }]);
+      await proxy.setGap(true);
+      const sockets = Array.from({ length: 1_000 }, () => connect(80, PROXY_ADDRESS).on("error", () => undefined));
+      onTestFinished(() => sockets.forEach((socket) => socket.destroy()));
+      for (const socket of sockets) socket.write("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n");
+      await proxy.untilHeld(1_000);
+      expect(await curl(["-i", "http://a.test/"])).toMatch(/retry-after: 10.*sorry\r\n<503>/s);
+      const answers = Promise.all(sockets.map(async (socket) => String((await once(socket, "data"))[0]).slice(9, 12)));
+      await proxy.setGap(false);
+      expect([new Set(await answers), requests.length]).toEqual([new Set(["200"]), 1_000]);
+    });
+
+    test.each(["h2c", "tcp"] as const)("a route with the protocol %s is held too", async (protocol) => {
+      const pem = pemFor("a.test");
+      const server =
+        protocol === "tcp"
+          ? createTlsServer({ key: pem, cert: pem }, (socket) => socket.end("hello"))
+          : createHttp2Server((_, response) => response.end("hello"));
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      onTestFinished(() => void server.close());
+      const { proxy } = await start([{ protocol, port: (server.address() as AddressInfo).port }]);
+      await proxy.setGap(true);
+      const answered = (protocol === "tcp" ? overTls : overHttp2)(PROXY_ADDRESS, "a.test");
+      await proxy.untilHeld(1);
+      await proxy.setGap(false);
+      expect(await answered).toContain("hello");
+    });
+  });
 
   test.each(["--http1.1", "--http2"])(
     "a write that its task leaves unanswered gets 502 and arrives once, also on a busy route (%s)",

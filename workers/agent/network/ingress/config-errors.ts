@@ -1,6 +1,8 @@
 // Finds the backend or certificate that makes HAProxy reject the configuration. The caller omits that backend or
 // certificate, so the other routes keep working, and reports the reason. Pure.
 
+import { routeBackendOf } from "./hold.ts";
+
 export type ConfigErrorSource =
   | { readonly kind: "backend"; readonly name: string; readonly reason: string }
   | { readonly kind: "certificate"; readonly file: string; readonly reason: string };
@@ -24,7 +26,7 @@ export function findConfigErrorSource(
       lineNumber === undefined
         ? /(?:backend|proxy) '([^']+)'/.exec(line)?.[1]
         : backendAtLine(config, Number(lineNumber));
-    if (name !== undefined) return { kind: "backend", name, reason };
+    if (name !== undefined) return { kind: "backend", name: routeBackendOf(name), reason };
   }
   return undefined;
 }
@@ -35,7 +37,7 @@ function backendAtLine(config: string, line: number): string | undefined {
   for (const text of linesAbove) {
     const backend = /^(?:backend |userlist users-)(\S+)/.exec(text)?.[1];
     if (backend !== undefined) return backend;
-    if (/^(frontend|global|defaults)\b/.test(text)) return undefined;
+    if (/^(frontend|listen|global|defaults)\b/.test(text)) return undefined;
   }
   return undefined;
 }

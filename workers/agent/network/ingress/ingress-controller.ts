@@ -45,6 +45,7 @@ import {
   type SyncTarget,
 } from "./running-proxy.ts";
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
+import { HOLD_MS } from "./hold.ts";
 
 /**
  * A reload leaves a process behind for as long as it has connections, so reloads are limited. A node earns one in each
@@ -121,6 +122,8 @@ export class IngressController implements NetworkController {
   /** The network view from which the current backend pool was planned. */
   #appliedView: NetworkView | undefined;
   /** The samples from the previous call of `activeServices`. */
+  /** When each held route began to hold requests, by its key. */
+  #heldSinceMs: ReadonlyMap<string, number> = new Map();
   #previousSamples: ReadonlyMap<string, BackendSample> = new Map();
 
   constructor(context: IngressContext) {
@@ -268,11 +271,15 @@ export class IngressController implements NetworkController {
     const fullConfig = proxyConfig(view);
     this.#problems = [];
     this.#startError = undefined;
+    const heldKeys = fullConfig.routes.flatMap(({ key, isHeld }) => (isHeld ? key : []));
+    this.#heldSinceMs = new Map(
+      heldKeys.map((key) => [key, this.#heldSinceMs.get(key) ?? this.#context.clock.bootMs()]),
+    );
     try {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
       this.#decideIpv6(view, this.#pool ?? (await this.#loadPool()));
-      // An admin's change of the trusted addresses never waits for a reload.
+      // An admin's change of the trusted addresses does not wait until a reload is due.
       if (!deepEqual(this.#trusted, view.mesh.trustedProxies)) this.#reloadDueMs = Number.NEGATIVE_INFINITY;
       this.#trusted = view.mesh.trustedProxies;
       await this.#applyConfig(fullConfig);
@@ -507,7 +514,9 @@ export class IngressController implements NetworkController {
   async #reloadWhenDue(target: SyncTarget, pendingRoutes: readonly string[]): Promise<void> {
     const { clock } = this.#context;
     const delayMs = this.#reloadDueMs - clock.bootMs();
-    if (delayMs <= 0) return await this.#reload(target);
+    // An old worker accepts no commands, so the requests that it holds could not be released.
+    const holdMs = Math.max(...this.#heldSinceMs.values()) + HOLD_MS - clock.bootMs();
+    if (delayMs <= 0) return holdMs > 0 ? this.#applyAgainIn(holdMs) : await this.#reload(target);
     const routesNeedingReload = target.config.routes.filter(
       ({ key, spec }) => pendingRoutes.includes(key) && needsReload(spec),
     );
@@ -517,8 +526,12 @@ export class IngressController implements NetworkController {
     const prefix = names === "" ? "" : `${names}: `;
     if (this.#hasReloadFailed) this.#addProblem(RELOAD_FAILED);
     this.#addProblem(`${prefix}${WAITS_FOR_RELOAD}`);
+    this.#applyAgainIn(delayMs);
+  }
+
+  #applyAgainIn(delayMs: number): void {
     this.#reloadTimer?.cancel();
-    this.#reloadTimer = clock.after(delayMs, () => {
+    this.#reloadTimer = this.#context.clock.after(delayMs, () => {
       const view = this.#view;
       if (view !== undefined)
         void this.#queue

@@ -1,7 +1,7 @@
 // Builds HAProxy's lookup maps, in memory and as files: host and path to backend, and ACME challenge path to response.
 // A route's value has three parts: the backend, flags, and the service name for the log. The flags are +r (redirect to
-// HTTPS), +m (maintenance), +l (access log), +t (TLS passthrough by SNI), +2 (HTTP/2 to the tasks) and +z
-// (compression). The flags part always starts with "-", even if there are no flags. Pure.
+// HTTPS), +m (maintenance), +w (requests wait), +l (access log), +t (TLS passthrough by SNI), +2 (HTTP/2 to the tasks)
+// and +z (compression). The flags part always starts with "-", even if there are no flags. Pure.
 
 import { CHALLENGE_PATH, HEALTH_PATH } from "./render-config.ts";
 import type { ProxyConfig, ProxyRoute } from "./proxy-config.ts";
@@ -19,9 +19,9 @@ export function routesMap(routes: readonly ProxyRoute[], backendOf: (key: string
   );
 }
 
-function flagsOf({ spec, isInMaintenance }: ProxyRoute): string {
+function flagsOf({ spec, isInMaintenance, isHeld }: ProxyRoute): string {
   const redirectsToHttps = spec.tls !== "off" && spec.plainHttp !== true;
-  return `-${redirectsToHttps ? "+r" : ""}${isInMaintenance ? "+m" : ""}${spec.accessLog === true ? "+l" : ""}${spec.protocol === "tcp" ? "+t" : ""}${spec.protocol === "h2c" ? "+2" : ""}${spec.compress === true ? "+z" : ""}`;
+  return `-${redirectsToHttps ? "+r" : ""}${isInMaintenance ? "+m" : ""}${isHeld ? "+w" : ""}${spec.accessLog === true ? "+l" : ""}${spec.protocol === "tcp" ? "+t" : ""}${spec.protocol === "h2c" ? "+2" : ""}${spec.compress === true ? "+z" : ""}`;
 }
 
 /** Extracts the backend's name from a value of the routes map. */

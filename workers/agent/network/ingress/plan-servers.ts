@@ -6,9 +6,15 @@ import { HTTPS_BACKEND } from "./render-config.ts";
 import { SECOND_PASS_BACKENDS } from "./render-second-pass.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
 import type { ProxyServer } from "./proxy-config.ts";
+import { isHoldBackend, routeBackendOf } from "./hold.ts";
 
-/** The backends whose server is a Unix socket and never changes. */
-const FIXED_BACKENDS: ReadonlySet<string> = new Set([HTTPS_BACKEND, ...SECOND_PASS_BACKENDS, DASHBOARD_BACKEND]);
+/** The backends whose server is a Unix socket and never changes. HAProxy 2.4.0 also lists its own, MASTER. */
+const FIXED_BACKENDS: ReadonlySet<string> = new Set([
+  HTTPS_BACKEND,
+  ...SECOND_PASS_BACKENDS,
+  DASHBOARD_BACKEND,
+  "MASTER",
+]);
 
 export type ServerCommands = {
   readonly backend: string;
@@ -26,7 +32,7 @@ export function planServers(
   desiredServersOf: (backend: string) => readonly ProxyServer[],
 ): readonly ServerCommands[] {
   return [...runningServers]
-    .filter(([backend]) => !FIXED_BACKENDS.has(backend))
+    .filter(([backend]) => leadsToTasks(backend))
     .map(([backend, slots]) => planBackend(backend, slots, desiredServersOf(backend)));
 }
 
@@ -36,7 +42,7 @@ export function planDeregistration(
   serversToKeep: ReadonlySet<string>,
 ): readonly string[] {
   return [...runningServers]
-    .filter(([backend]) => !FIXED_BACKENDS.has(backend))
+    .filter(([backend]) => leadsToTasks(backend))
     .flatMap(([backend, slots]) =>
       slots
         .filter(({ isDisabled, address, port }) => !isDisabled && !serversToKeep.has(`${address}:${port}`))
@@ -55,7 +61,7 @@ export function planIdleClose(
   connections: ReadonlyMap<string, Connections>,
 ): { readonly commands: readonly string[]; readonly isDrained: boolean } {
   const draining = [...runningServers]
-    .filter(([backend]) => !FIXED_BACKENDS.has(backend))
+    .filter(([backend]) => leadsToTasks(backend))
     .flatMap(([backend, slots]) =>
       slots
         .filter(({ isDisabled }) => isDisabled)
@@ -72,6 +78,23 @@ export function planIdleClose(
       ({ backend, name, address, port }) => `set server ${backend}/${name} addr ${address} port ${port === 1 ? 2 : 1}`,
     );
   return { commands, isDrained: draining.length === 0 };
+}
+
+/** `begin` must run before the routes' flags change, and `end` after that, when the new tasks are in use. */
+export function planHolds(
+  runningServers: RunningServers,
+  heldBackends: ReadonlySet<string | undefined>,
+): { readonly begin: readonly string[]; readonly end: readonly string[] } {
+  const commandsFor = (isHeld: boolean): readonly string[] =>
+    [...runningServers]
+      .filter(([backend]) => isHoldBackend(backend) && heldBackends.has(routeBackendOf(backend)) === isHeld)
+      .filter(([, slots]) => slots.some(({ name, isDisabled }) => name === "open" && isDisabled !== isHeld))
+      .map(([backend]) => `set server ${backend}/open state ${isHeld ? "maint" : "ready"}`);
+  return { begin: commandsFor(true), end: commandsFor(false) };
+}
+
+function leadsToTasks(backend: string): boolean {
+  return !FIXED_BACKENDS.has(backend) && !isHoldBackend(backend);
 }
 
 function planBackend(

@@ -38,6 +38,8 @@ export type ProxyRoute = {
    */
   readonly spec: IngressSpec & { readonly sleepsLightly?: true };
   readonly isInMaintenance: boolean;
+  /** Requests wait, because the service is in a planned gap. */
+  readonly isHeld?: true;
   /** Sorted by address. */
   readonly servers: readonly ProxyServer[];
 };
@@ -78,8 +80,11 @@ export function proxyConfig(
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
-  for (const { serviceId, name, maintenance, routes: specs, sleepsLightly } of view.ingress.toSorted(byId)) {
-    const endpoints = entryEndpoints(view, services.get(serviceId));
+  for (const { serviceId, name, maintenance, routes: specs, sleepsLightly, gap } of view.ingress.toSorted(byId)) {
+    const endpoints = entryEndpoints(view, services.get(serviceId)).filter(
+      ({ taskId }) => gap?.skippedTaskIds.includes(taskId) !== true,
+    );
+    const isHeld = gap !== undefined && endpoints.length === 0 && !maintenance;
     for (const spec of specs.map(withSupportedErrorPages)) {
       const key = routeKey(spec);
       if (routes.has(key)) continue;
@@ -98,6 +103,7 @@ export function proxyConfig(
         serviceName: name,
         spec: sleepsLightly ? { ...spec, sleepsLightly } : spec,
         isInMaintenance: maintenance,
+        ...(isHeld && spec.redirectTo === undefined && { isHeld }),
         servers: withReducedWeights(servers).sort(compareBy((one) => one.address)),
       });
     }

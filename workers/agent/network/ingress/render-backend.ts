@@ -21,6 +21,8 @@ export const ROUTE_HAS_FLAG = "var(txn.route) -m sub";
 export const CLIENT_ADDRESS = "req.hdr_ip(x-forwarded-for)";
 /** Requests at this socket are writes that a task has left unanswered (see render-second-pass.ts). */
 export const FAILED_SOCKET = "failed";
+/** The largest timeout that HAProxy accepts, so an internal hop never closes an idle connection first. */
+export const INTERNAL_HOP_TIMEOUT = "24d";
 /** Older versions hold back the last bytes of each piece that they compress. */
 export const FLUSHES_COMPRESSION = "version_atleast(2.9)";
 export const COMPRESSION: readonly string[] = [

@@ -13,16 +13,13 @@ import {
   renderServers,
   renderUserList,
   ROUTE_HAS_FLAG,
+  INTERNAL_HOP_TIMEOUT,
 } from "./render-backend.ts";
 import { renderClientHeaders, renderTrust } from "./render-client.ts";
-import {
-  CLOSE_AFTER_RESPONSE,
-  COUNT_REQUEST,
-  INTERNAL_HOP_TIMEOUT,
-  renderBackendChoice,
-  renderSecondPass,
-} from "./render-second-pass.ts";
+import { CLOSE_AFTER_RESPONSE, COUNT_REQUEST, renderBackendChoice, renderSecondPass } from "./render-second-pass.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
+import { renderHoldBackend, USE_HOLD_BACKEND, renderRelease } from "./hold.ts";
+import { DEFAULT_ERROR_PAGES } from "./error-pages.ts";
 
 export type IngressPaths = {
   /**
@@ -116,8 +113,10 @@ defaults
   timeout http-request 10s
   timeout http-keep-alive 60s
   timeout queue 5s
-
-frontend davit
+${indented(DEFAULT_ERROR_PAGES)}
+# Without this option, which a frontend cannot have, 2.4 and 2.6 miss that the client of a held request has left.
+listen davit
+  option abortonclose
 ${CLOSE_AFTER_RESPONSE}
 ${renderBinds(80, hasIpv6)}
 ${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
@@ -127,7 +126,9 @@ ${renderRouteRules(routesMapPath, isLogged, IS_PLAIN_READ, [COUNT_REQUEST])}
 ${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r } !{ req.hdr(x-forwarded-proto) -m str https }
 ${renderBackendChoice(isLogged)}
 
-${renderSecondPass(runtimeDirectory, renderRouteRules(routesMapPath, isLogged, HAS_ROUTE))}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket, hasIpv6, trusted)}` : ""}`;
+${renderRelease(runtimeDirectory)}
+
+${renderSecondPass(runtimeDirectory, renderRouteRules(routesMapPath, isLogged, HAS_ROUTE))}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, runtimeDirectory, hasIpv6, trusted)}` : ""}`;
 }
 
 /** Renders the answer to a load balancer's checks. They often have no host name, and are never logged. */
@@ -205,7 +206,7 @@ ${indented(afterLookup)}${hasAccessLog ? "" : `  http-request allow if ${isDone}
  */
 function renderPassthroughFrontend(
   routesMapPath: string,
-  internalSocket: string,
+  runtimeDirectory: string,
   hasIpv6: boolean,
   trusted: GlobalSettings["trusted"],
 ): string {
@@ -213,11 +214,13 @@ function renderPassthroughFrontend(
   mode tcp
   no log
 ${renderBinds(443, hasIpv6)}
+  bind unix@${runtimeDirectory}/passthrough.sock mode 600 user haproxy accept-proxy
 ${indented(renderTrust(trusted))}  tcp-request inspect-delay 5s
   tcp-request content set-var(txn.host) req.ssl_sni,lower
   tcp-request content set-var(txn.route) var(txn.host),concat(/),map_str(${routesMapPath})
   tcp-request content set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(/),map_str(${routesMapPath}) unless { var(txn.route) -m found }
   tcp-request content accept if { req.ssl_hello_type 1 }
+  ${USE_HOLD_BACKEND} { ${ROUTE_HAS_FLAG} +t }
   use_backend %[var(txn.route),field(1,|)] if { ${ROUTE_HAS_FLAG} +t }
   default_backend ${HTTPS_BACKEND}
 
@@ -225,7 +228,7 @@ backend ${HTTPS_BACKEND}
   mode tcp
   timeout server ${INTERNAL_HOP_TIMEOUT}
   timeout tunnel ${INTERNAL_HOP_TIMEOUT}
-  server https ${internalSocket} send-proxy-v2
+  server https ${httpsSocket(runtimeDirectory)} send-proxy-v2
 `;
 }
 
@@ -249,7 +252,10 @@ export function renderConfig({ paths, pool, routes, hash }: RenderInput): string
       ...renderServers(route?.servers ?? [], slots),
     ];
     const header = route === undefined ? `backend ${name}` : `# ${route.key} of ${route.serviceName}\nbackend ${name}`;
-    return [...renderUserList(userlistName, input.options), header, ...lines.map((line) => `  ${line}`)].join("\n");
+    const hold = renderHoldBackend(name, input.options, route?.isHeld === true, paths.runtimeDirectory);
+    return [...renderUserList(userlistName, input.options), header, ...lines.map((line) => `  ${line}`), "", hold].join(
+      "\n",
+    );
   });
   const { frame: settings } = pool;
   return `${renderGlobalSections(paths, settings, globalSettingsSignature(paths, settings, hash))}\n${[DASHBOARD_BACKEND_SECTION, ...backendSections].join("\n\n")}\n`;

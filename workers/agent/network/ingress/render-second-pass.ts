@@ -8,7 +8,14 @@
 // second pass connects many times, and the first repeats once. A request that crashes its task then reaches only two.
 
 import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
-import { COMPRESSION, FAILED_SOCKET, FLUSHES_COMPRESSION, ROUTE_HAS_FLAG } from "./render-backend.ts";
+import {
+  COMPRESSION,
+  FAILED_SOCKET,
+  FLUSHES_COMPRESSION,
+  ROUTE_HAS_FLAG,
+  INTERNAL_HOP_TIMEOUT,
+} from "./render-backend.ts";
+import { IS_HELD, RELEASE_BACKEND, USE_HOLD_BACKEND } from "./hold.ts";
 
 const WRITES_BACKEND = "davit-writes";
 const BUSY_BACKEND = "davit-busy-writes";
@@ -21,9 +28,8 @@ export const SECOND_PASS_BACKENDS: readonly string[] = [
   WRITES_BACKEND,
   BUSY_BACKEND,
   COMPRESS_BACKEND,
+  RELEASE_BACKEND,
 ];
-/** The largest timeout that HAProxy accepts, so an internal hop never closes an idle connection first. */
-export const INTERNAL_HOP_TIMEOUT = "24d";
 /**
  * Above this rate, a route's writes share connections. Below it they gain little, and a task could close a connection
  * for being idle just as a write is sent.
@@ -67,7 +73,8 @@ export function renderBackendChoice(isLogged: boolean): string {
 .else
   http-request set-var(txn.pass) str(${COMPRESS_BACKEND}) if { ${ROUTE_HAS_FLAG} +z } { req.hdr(accept-encoding) -m sub gzip }
 .endif
-${isLogged ? "  http-request set-log-level silent if has_pass\n" : ""}  use_backend %[var(txn.pass)] if has_pass
+${isLogged ? `  http-request set-log-level silent if has_pass !${IS_HELD}\n` : ""}  ${USE_HOLD_BACKEND} !{ stopping }
+  use_backend %[var(txn.pass)] if has_pass
   use_backend ${READS_BACKEND} if !{ sc_http_req_rate(2) gt ${MAX_REPEATABLE_PER_SECOND} } ${IS_REPEATABLE} !is_dashboard
   use_backend %[var(txn.route),field(1,|)]`;
 }
@@ -135,6 +142,7 @@ ${routeRules}
   http-response set-var(txn.answered) bool(1) if { status 502 }
   http-after-response set-header ${UNANSWERED_HEADER} 1 if ${isUnanswered}
   http-after-response set-status ${UNANSWERED_STATUS} if ${isUnanswered}
+  ${USE_HOLD_BACKEND} !{ so_name -m str ${FAILED_SOCKET} }
   use_backend ${READS_BACKEND} if { so_name -m str writes compress } ${IS_REPEATABLE}
   use_backend %[var(txn.route),field(1,|)]
 `;

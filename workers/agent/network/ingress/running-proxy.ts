@@ -7,7 +7,7 @@ import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { BackendPool } from "./backend-pool.ts";
 import { backendNamesByRoute } from "./dashboard-backend.ts";
 import { backendOfMapValue, challengesMap, healthMap, type ProxyMap, routesMap } from "./maps.ts";
-import { planServers, planIdleClose, planDeregistration, type ServerCommands } from "./plan-servers.ts";
+import { planServers, planIdleClose, planDeregistration, type ServerCommands, planHolds } from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
 import { CERTIFICATE_LIST, CHALLENGES_MAP, HEALTH_MAP, type IngressPaths, ROUTES_MAP } from "./render-config.ts";
 import {
@@ -166,14 +166,15 @@ export class RunningProxy {
     const interimMap = withoutReassigned(loadedMap, backends);
     if (interimMap.size < loadedMap.size) await this.#replaceMap(worker, ROUTES_MAP, loadedMap, interimMap);
     await this.#runAllOrThrow(worker, disableFirst);
-    await this.#runCollectingErrors(worker, after.enable, errors);
+    const holds = planHolds(runningServers, heldBackends(config.routes, backends));
+    await this.#runCollectingErrors(worker, [...after.enable, ...holds.begin], errors);
     const targetMap = routesMap(config.routes, (key) => backends.get(key));
     await this.#collectError(errors, () => this.#replaceMap(worker, ROUTES_MAP, interimMap, targetMap));
     const loadedChallenges = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(CHALLENGES_MAP)}`));
     await this.#collectError(errors, () =>
       this.#replaceMap(worker, CHALLENGES_MAP, loadedChallenges, challengesMap(config)),
     );
-    await this.#runAllOrThrow(worker, after.disable);
+    await this.#runAllOrThrow(worker, [...after.disable, ...holds.end]);
     return backends;
   }
 
@@ -352,6 +353,13 @@ function serversByBackend(
     routes.map((route) => [backends.get(route.key), route.servers]),
   );
   return (backend) => servers.get(backend) ?? [];
+}
+
+function heldBackends(
+  routes: readonly ProxyRoute[],
+  backends: ReadonlyMap<string, string>,
+): ReadonlySet<string | undefined> {
+  return new Set(routes.filter(({ isHeld }) => isHeld).map(({ key }) => backends.get(key)));
 }
 
 /**

@@ -1,0 +1,46 @@
+// Tests how the ingress controller begins and ends the holding of a route's requests.
+
+import { setImmediate } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { HOLD_MS } from "../../../workers/agent/network/ingress/hold.ts";
+import { proxyConfig } from "../../../workers/agent/network/ingress/proxy-config.ts";
+import { endpoint, IngressHost, route, view } from "./controller-fixture.ts";
+
+const [OLD, NEW] = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
+const SERVED = { routes: [route("a.test")], endpoints: [OLD] };
+const HELD = { ...SERVED, gap: { skippedTaskIds: [OLD.taskId] } };
+
+test("requests wait before the old task is disabled, and until the new one is enabled", async () => {
+  const host = new IngressHost();
+  const controller = host.newController();
+  for (const web of [SERVED, HELD, { ...HELD, endpoints: [OLD, NEW] }]) await controller.apply(view({ web }));
+  const steps = host.proxy.commands.flatMap((command) => /\w+ state (maint|ready)|commit map/.exec(command)?.[0] ?? []);
+  expect(steps).toEqual([
+    "open state maint",
+    "commit map",
+    "s1 state maint",
+    expect.stringMatching(/s\d+ state ready/),
+    "commit map",
+    "open state ready",
+  ]);
+});
+
+test.each([
+  ["in maintenance", { ...HELD, maintenance: true }],
+  ["for a redirect", { ...HELD, routes: [route("a.test", { redirectTo: "b.test" })] }],
+  ["outside a planned gap", { ...SERVED, endpoints: [] }],
+])("nothing is held %s", (_, web) => {
+  expect(proxyConfig(view({ web })).routes.map(({ isHeld }) => isHeld)).toEqual([undefined]);
+});
+
+test.each(["the gap", "the longest wait"])("a reload waits for the end of %s", async (end) => {
+  const host = new IngressHost();
+  const controller = host.newController();
+  const other = { routes: [route("b.test", { sticky: true })] };
+  await controller.apply(view({ web: HELD }));
+  await controller.apply(view({ web: HELD, other }));
+  expect([host.proxy.reloads, controller.servicesAwaitingReload]).toEqual([0, ["other"]]);
+  await (end === "the gap" ? controller.apply(view({ web: SERVED, other })) : host.clock.advance(HOLD_MS));
+  await setImmediate();
+  expect(host.proxy.reloads).toBe(1);
+});
