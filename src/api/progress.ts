@@ -15,7 +15,6 @@ import {
   hasAttemptsLeft,
   hasCompletedUnexpectedly,
   hasFailed,
-  hasTaskLease,
   isTaskUpToDate,
   hasTerminated,
   isCompleted,
@@ -474,9 +473,8 @@ function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary,
  */
 function waitsForPredecessor(world: World, task: Task): boolean {
   const predecessor = task.replaces === undefined ? undefined : world.state.task.get(task.replaces);
-  // A task with a lease (one that must never run twice) also waits for the task of a removed service with the same
-  // name.
-  if (predecessor === undefined) return hasTaskLease(world, task) && task.waitsFor === "task";
+  // A new service may wait for the task of a removed one.
+  if (predecessor === undefined) return task.waitsFor === "task";
   if (isOnLostNode(world, predecessor)) return false;
   return isStopping(predecessor) && task.waitsFor === "task";
 }

@@ -63,6 +63,7 @@ function redactSpec(spec: ServiceSpec, keyed: KeyedHash): ServiceSpec {
     ingress: (routes) => routes.map(redactRoute),
     replaceAfterMs: "shown",
     unpinned: "shown",
+    automatic: "shown",
     scale: "shown",
     autoscale: "shown",
     rebalance: "shown",

@@ -4,7 +4,7 @@
 
 import type { ProgressView } from "../contract/system.ts";
 import { nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
-import { hasHttpRoutes, type NodeDelivery, routeDelivery } from "../core/facts/route-delivery.ts";
+import { hasHttpRoutes, type NodeDelivery, routeDelivery, awaitedRoute } from "../core/facts/route-delivery.ts";
 import type { Service } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
@@ -33,6 +33,7 @@ export class RoutePropagation {
   readonly #firstDone = new Map<string, Pick<WorldSnapshot, "revision" | "nowMs">>();
   /** The services whose routes have reached all nodes. A node may lag again later, because of another service. */
   readonly #propagated = new Set<string>();
+  #startedAtMs: number | undefined;
   #isWaiting = false;
 
   /** Whether, in the last evaluation, some service was only waiting for routes. */
@@ -45,6 +46,7 @@ export class RoutePropagation {
    * at which the service was first seen to be done.
    */
   apply(observation: WorldSnapshot, views: readonly ProgressView[]): readonly ProgressView[] {
+    this.#startedAtMs ??= observation.nowMs;
     this.#isWaiting = false;
     return views.map((view) => this.#applyToView(observation, view));
   }
@@ -57,6 +59,8 @@ export class RoutePropagation {
       return view;
     }
     if (this.#propagated.has(view.serviceId)) return view;
+    const route = awaitedRoute(world, service, this.#startedAtMs ?? nowMs);
+    if (route !== undefined) return { ...view, state: "converging", done: false, message: `waiting for ${route}` };
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
     const nodes = routeDelivery(world, service, firstDone.revision);

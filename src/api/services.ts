@@ -12,6 +12,7 @@ import {
   rollbackService,
   scaleService,
   updateService,
+  alreadyBackNote,
 } from "../core/commands/services.ts";
 import { editedFileWarnings } from "../core/commands/checks/check-edited-files.ts";
 import { rollbackWarnings } from "../core/facts/rollback-warnings.ts";
@@ -117,11 +118,16 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
-      const before = specOf(deps.backend.world().state, findService(deps, ref));
+      const service = findService(deps, ref);
+      const before = specOf(deps.backend.world().state, service);
       const command = rollbackService({ ref, ifMatch, targetVersion: body.to });
       const { result } = await mutate(deps, actor, "service.rollback", command);
       const { state } = deps.backend.world();
-      const warnings = [...rollbackWarnings(before, specOf(state, result)), ...editedFileWarnings(state, [result])];
+      const warnings = [
+        ...(service.version === result.version ? [alreadyBackNote(result)] : []),
+        ...rollbackWarnings(before, specOf(state, result)),
+        ...editedFileWarnings(state, [result]),
+      ];
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {

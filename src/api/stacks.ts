@@ -27,6 +27,7 @@ import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
 import { checkNotInUse, findExistingData, withExistingData } from "./volumes/existing-data.ts";
+import { withUpdateOrders } from "./update-orders.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -109,7 +110,12 @@ function deployHandler(
     );
     const { command, warnings: imageWarnings } = await withImageDigests(
       backend,
-      await withCurrentListeners(backend, spec.services, withExistingData(existingData, guardedDeploy), isDryRun),
+      await withCurrentListeners(
+        backend,
+        spec.services,
+        withUpdateOrders(backend.world(), withExistingData(existingData, guardedDeploy)),
+        isDryRun,
+      ),
       query.pull,
     );
     const warnings = [...imageWarnings, ...dataWarnings];
@@ -143,7 +149,7 @@ async function rollBack(
   { ifMatch, dryRun }: { readonly ifMatch: IfMatch | undefined; readonly dryRun: boolean },
 ): Promise<DeployView> {
   requireStackAccess(deps, actor, "stack.rollback", name);
-  const command = ifStackUnchanged(name, ifMatch, rollbackStack(name));
+  const command = ifStackUnchanged(name, ifMatch, withUpdateOrders(deps.backend.world(), rollbackStack(name)));
   const { result, revision } = dryRun
     ? { result: deps.backend.dryRun(command), revision: deps.backend.revision() }
     : await mutate(deps, actor, "stack.rollback", command, name);

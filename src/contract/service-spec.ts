@@ -296,6 +296,11 @@ export const serviceSpecSchema = z
     replaceAfterMs: optional(durationMs),
     /** Paths in the container whose data does not matter or is shared, so that it ties the service to no node. */
     unpinned: optional(texts),
+    /**
+     * The settings that the Compose file leaves to davit. `update` and `rollback` then have Swarm's defaults, and any
+     * other value there wins. Without this field, they apply as they are.
+     */
+    automatic: optional(z.array(z.enum(["order", "failureAction", "rollbackOrder"])).max(3)),
     /** Scale down while the service is idle. If absent, all replicas always run. */
     scale: optional(scaleSpecSchema),
     /**

@@ -44,6 +44,15 @@ const deploySchema = z
         /** The type of the event that the step emits. Absent for `unchanged`. */
         eventType: optional(text),
         replacesTasks: z.boolean(),
+        /** How healthy tasks are replaced, as far as that is known now. */
+        order: optional(
+          z.object({
+            kind: z.enum(["start-first", "stop-first"]),
+            reason: text,
+            overrulesFile: z.boolean(),
+            holdsRequests: z.boolean(),
+          }),
+        ),
       }),
     ),
     warnings: z.array(text),
@@ -58,6 +67,7 @@ const deploySchema = z
   .openapi("Deploy");
 export type DeployView = Infer<typeof deploySchema>;
 /** One step of a deploy, as text and as data. A dry run lists exactly the steps that the deploy will emit as events. */
+export type UpdateOrderView = NonNullable<DeployStepView["order"]>;
 export type DeployStepView = DeployView["steps"][number];
 
 const recordedProjectSchema = z

@@ -189,7 +189,7 @@ export function createComponents(input: ComponentsInput) {
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);
   const fetchCounters = (node: Node): Promise<unknown> => hostOperations.calls.usage(node);
-  const usage = new UsageController(context, { fetchCounters, file: createHistoryFile(options.dataDir) });
+  const usage = new UsageController(context, { fetchCounters, file: createHistoryFile(options.dataDir), coordinator });
   const autoscale = new AutoscaleController(context, fetchCounters);
   const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
   const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });

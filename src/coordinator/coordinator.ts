@@ -35,6 +35,7 @@ import { PresenceController } from "./sessions/presence-controller.ts";
 import { SessionsController } from "./sessions/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./sessions/sessions.ts";
 import { isSentAsBlob } from "./images/blob-delivery-controller.ts";
+import type { UsageView } from "../contract/usage.ts";
 
 export type CoordinatorInput = Adapters & {
   readonly queue: CommitQueue;
@@ -62,6 +63,7 @@ export class Coordinator {
   readonly controllers: readonly Controller[];
   readonly #input: CoordinatorInput;
   readonly #metrics = new Map<NodeId, NodeMetrics>();
+  readonly #taskMemoryBytes = new Map<string, number>();
   readonly #progress = new Map<NodeId, AppliedGenerations>();
   readonly #taskIndex: NodeTaskIndex;
   readonly #assignments: AssignmentDocuments;
@@ -156,6 +158,7 @@ export class Coordinator {
       connecting: this.#presence.connecting,
       shuttingDown: this.#shuttingDownNodes.ids,
       metrics: this.#metrics,
+      taskMemoryBytes: this.#taskMemoryBytes,
       appliedGenerations: this.#progress,
       unresponsiveMs: this.#presence.unresponsiveMs,
       steadyContactMs: this.#presence.steadyContactMs,
@@ -163,6 +166,13 @@ export class Coordinator {
       routesGeneration: this.#input.queue.revision,
       epoch: this.#input.epochHistory.at(-1)?.epoch ?? 0,
     };
+  }
+
+  /** Gives the planner the latest measurement of the tasks. */
+  noteUsage({ tasks }: UsageView): void {
+    this.#taskMemoryBytes.clear();
+    for (const { serviceId, memoryBytes = 0 } of tasks)
+      if (memoryBytes > (this.#taskMemoryBytes.get(serviceId) ?? 0)) this.#taskMemoryBytes.set(serviceId, memoryBytes);
   }
 
   /** Returns the state to show to users. While the disk is full, that state includes the agents' unsaved reports. */

@@ -11,6 +11,7 @@ import { fromSwarmSpec, withSortedLists } from "./from-swarm.ts";
 import { isRecord } from "./shapes.ts";
 import type { SwarmServiceSpec } from "./swarm-types.ts";
 import { type TranslationContext, toSwarmSpec } from "./to-swarm.ts";
+import { automaticAfter } from "../core/model/update-policy.ts";
 
 type KeyOf = (item: never) => string;
 
@@ -34,7 +35,10 @@ export function mergeSwarmSpec(
 ): ServiceSpec {
   const base = fromSwarmSpec(toSwarmSpec(current, context), context);
   const next = withImageSpelling(fromSwarmSpec(request, context), base.template.container.image);
-  const merged = merge(current, base, next, "") as ServiceSpec;
+  const merged = {
+    ...(merge(current, base, next, "") as ServiceSpec),
+    ...automaticAfter(current, (policy, field) => base[policy][field] !== next[policy][field]),
+  };
   return deepEqual(merged.template, current.template) ? merged : withSortedLists(merged);
 }
 

@@ -269,3 +269,23 @@ describe.each<[string, Partial<TaskAssignment>]>([
     expect(world.socketTableReads).toBe(0);
   });
 });
+
+test("a task that listens after 3 s is ready within 150 ms", async () => {
+  const world = await started(awaitingPorts());
+  await world.clock.advance(3_000);
+  world.listeners = ["any:80"];
+  await world.clock.advance(150);
+  expect(world.status(1)).toMatchObject({ healthy: true });
+});
+
+test("a task reports that it is a server once it listens on an exposed port, even long after it was ready", async () => {
+  const world = await started(
+    { ...awaitingPorts({ called: [], declared: [80] }), watchesExposedPorts: true },
+    "any:9100",
+  );
+  await world.clock.advance(60_000);
+  expect(world.status(1)).not.toHaveProperty("isListening");
+  world.listeners = ["any:80"];
+  await world.clock.advance(5_000);
+  expect(world.status(1)).toMatchObject({ healthy: true, isListening: true });
+});

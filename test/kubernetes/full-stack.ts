@@ -198,6 +198,7 @@ const SERVICE: Complete<ServiceSpec> = {
   scale: { min: 1, idleMs: 300_000, ports: [8080], sleep: "light" },
   autoscale: { min: 1, max: 6, cpuCores: 0.25, requestsPerSecond: 50 },
   rebalance: false,
+  automatic: ["order"],
   name: "full_app",
   stack: "full",
   labels: { "org.example.tier": "web" },

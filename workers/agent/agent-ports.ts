@@ -24,6 +24,7 @@ import type { ProbeRunner } from "./tasks/prober.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
 import type { FetchImage, StoredFolders } from "./tasks/execute.ts";
 import type { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
+import type { DataWatch } from "./volumes/data-watch.ts";
 
 export type ConcurrencyLimits = Readonly<Record<Pool, number>>;
 
@@ -71,6 +72,8 @@ export type AgentPorts = {
     | undefined;
   /** Called after that: gives the volumes of local files and folders the files of the task's version. */
   readonly sentFiles?: Pick<SentFilesStore, "putInPlace"> | undefined;
+  /** If absent, no task reports whether it has changed its data. */
+  readonly dataWatch?: Pick<DataWatch, "begin" | "check"> | undefined;
   /** Called after a task's container has stopped: records that the task no longer uses the volumes. Never rejects. */
   readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   /** Returns the history of a volume's data on this node, if it has one. */

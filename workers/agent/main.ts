@@ -90,6 +90,7 @@ import { storeJoinedMesh } from "./network/mesh/join-mesh.ts";
 import { RoutesStore } from "./state/routes-store.ts";
 import { StagedImages } from "./images/staged-images.ts";
 import { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
+import { DataWatch } from "./volumes/data-watch.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -240,7 +241,11 @@ type AgentComponents = {
   readonly folders: NodeFolders;
 };
 
-type VolumeStores = { readonly volumeStore: VolumeStore; readonly sentFiles: SentFilesStore };
+type VolumeStores = {
+  readonly volumeStore: VolumeStore;
+  readonly sentFiles: SentFilesStore;
+  readonly dataWatch: DataWatch;
+};
 
 function createVolumeStores(volumes: DockerVolumes, { clusterId }: NodeConfig): VolumeStores {
   const clock = createSystemClock();
@@ -249,18 +254,24 @@ function createVolumeStores(volumes: DockerVolumes, { clusterId }: NodeConfig): 
   return {
     volumeStore: new VolumeStore({ volumes, disk: createVolumeDisk(), clock, clusterId, newId }),
     sentFiles: new SentFilesStore(volumes, clock),
+    dataWatch: new DataWatch(volumes, clock),
   };
 }
 
 function volumePortsOf({
   volumeStore,
   sentFiles,
-}: VolumeStores): Pick<AgentPorts, "checkAndRecordVolumeUse" | "readHistory" | "releaseTask" | "sentFiles"> {
+  dataWatch,
+}: VolumeStores): Pick<
+  AgentPorts,
+  "checkAndRecordVolumeUse" | "readHistory" | "releaseTask" | "sentFiles" | "dataWatch"
+> {
   return {
     checkAndRecordVolumeUse: (volumes, owner) => volumeStore.admitTask(volumes, owner),
     readHistory: (volume) => volumeStore.readHistory(volume),
     releaseTask: (volumes) => volumeStore.releaseTask(volumes),
     sentFiles,
+    dataWatch,
   };
 }
 

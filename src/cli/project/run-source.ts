@@ -13,6 +13,7 @@ import { readSecrets } from "../stack/secrets.ts";
 import { uploadFolders } from "../stack/upload-folders.ts";
 import { confirmEnvFiles } from "./env-files.ts";
 import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
+import { withoutAutomatic } from "../stack/older-coordinator.ts";
 
 export type RunSourceFlags = ProjectFlags & {
   readonly deployed: boolean;
@@ -63,7 +64,8 @@ async function uploadComposeService(
     isOneOff: true,
   });
   await uploadFolders(context, stack, selected.folders, false);
-  const body = { ...stack, secrets: await readSecrets(context, selected.secrets) };
+  // A one-off container is never updated, and an older coordinator would refuse the field.
+  const body = { ...withoutAutomatic(stack), secrets: await readSecrets(context, selected.secrets) };
   const client = await context.client();
   const { id } = await client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).catch(
     (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),

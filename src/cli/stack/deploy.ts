@@ -49,6 +49,7 @@ import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { isAnyAddress } from "../../core/model/published-port.ts";
 import { warnOfStaleImages } from "./stale-images.ts";
 import { warnOfSourceMounts } from "./source-mounts.ts";
+import { describeOrder } from "../../client/update-order.ts";
 
 type DeployFlags = ComposeFlags &
   WaitFlags & {
@@ -306,8 +307,8 @@ const STEP_SYMBOLS = { create: "+", update: "~", remove: "-", unchanged: "=" } a
 /** Renders the plan of a deployment, one line per step. */
 export function renderPlan(plan: DeployView): string {
   const lines = plan.steps.map(
-    ({ kind, subject, description }) =>
-      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${describeUnbuiltImages(description)}`}`,
+    ({ kind, subject, description, order }) =>
+      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${describeUnbuiltImages(description)}`}${order === undefined ? "" : `\n      ${describeOrder(order)}`}`,
   );
   const changes = plan.steps.filter((step) => step.kind !== "unchanged").length;
   const summary =

@@ -10,8 +10,8 @@ import { isProgram } from "../../core/model/program.ts";
 export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
   await requireProgramSupport(client, spec);
   const coordinator = await client("GET /v1/version");
-  if (supports(coordinator, "stackInputs")) return spec;
-  const { inputs: _inputs, ...withoutInputs } = spec;
+  if (supports(coordinator, "stackInputs") && supports(coordinator, "automaticUpdates")) return spec;
+  const { inputs: _inputs, ...withoutInputs } = withoutAutomatic(spec);
   if (supports(coordinator, "projects")) return withoutInputs;
   const { project: _project, ...stack } = withoutInputs;
   if (supports(coordinator, "previews")) return stack;
@@ -27,4 +27,9 @@ async function requireProgramSupport(client: DavitClient, { services }: StackSpe
   throw new DavitError("not_supported", `cannot deploy ${program.name}: the coordinator does not know programs`, {
     hint: "run davit upgrade",
   });
+}
+
+/** An older coordinator uses Swarm's defaults for updates. */
+export function withoutAutomatic(spec: StackSpec): StackSpec {
+  return { ...spec, services: spec.services.map(({ automatic: _automatic, ...service }) => service) };
 }

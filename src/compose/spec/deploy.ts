@@ -8,10 +8,11 @@ import type {
   ResourceSpec,
   RestartPolicy,
   ServiceMode,
+  ServiceSpec,
 } from "../../core/model/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "../../core/model/update-policy.ts";
 import { attributeProblem, parseConstraint } from "../../core/facts/constraint.ts";
-import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, mapAt, nonNull } from "../tree/node.ts";
 import { hasJobKeys, type JobKeys, readJobMode } from "../x-davit/job.ts";
 import { readMemory } from "./engine-values.ts";
 import type { ComposeReader } from "./reader.ts";
@@ -247,4 +248,16 @@ export function readUpdate(
       }) ?? 0,
     monitorMs: reader.duration(get(map, "monitor"), `${keyPath}.monitor`) ?? DEFAULT_UPDATE_POLICY.monitorMs,
   };
+}
+
+/** Returns the update settings that the file does not make. */
+export function readAutomatic(deploy: MapNode | undefined): NonNullable<ServiceSpec["automatic"]> {
+  const keys = [
+    ["order", "update_config", "order"],
+    ["failureAction", "update_config", "failure_action"],
+    ["rollbackOrder", "rollback_config", "order"],
+  ] as const;
+  return keys
+    .filter(([, section, key]) => nonNull(get(mapAt(deploy, section), key)) === undefined)
+    .map(([name]) => name);
 }

@@ -29,7 +29,7 @@ import { withProgramFiles } from "../x-davit/program.ts";
 import { readScale } from "../x-davit/scale.ts";
 import { readOnLeaseLost, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
-import { readMode, readPlacement, readResources, readRestart, readUpdate } from "./deploy.ts";
+import { readMode, readPlacement, readResources, readRestart, readUpdate, readAutomatic } from "./deploy.ts";
 import { readEnvFiles, readLabelFiles } from "./env-files.ts";
 import { readFields } from "./fields.ts";
 import { readHealth } from "./health.ts";
@@ -74,6 +74,7 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     ...readEndpoint(context, { map, deploy, extension, path, fullName, hasDnsNames: hasDnsNames(mode, template) }),
     update: readUpdatePolicy(reader, deploy, extension, "update", path),
     rollback: readUpdatePolicy(reader, deploy, extension, "rollback", path),
+    ...(!isJobMode(mode) && { automatic: readAutomatic(deploy) }),
     ...optionalField("ingress", ingress),
     ...scaling,
     ...readExtensionFields(context, "spec", extension, path),

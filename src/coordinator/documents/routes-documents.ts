@@ -99,6 +99,9 @@ export class RoutesBuilder {
           this.#dirtyServices.add(id);
           this.#invalidatePolicies();
           break;
+        case "rollout":
+          this.#dirtyServices.add(id);
+          break;
         case "serviceVersion":
           this.#dirtyServices.add(change.op === "put" ? change.record.serviceId : (id.split("/")[0] ?? ""));
           break;
@@ -125,7 +128,7 @@ export class RoutesBuilder {
     for (const id of this.#dirtyServices) {
       const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
       updates.push([serviceSectionKey(id), buildServiceSection(state, asId(id), tasks)]);
-      updates.push([ingressSectionKey(id), this.#dropIfOversized(id, buildIngressSection(state, asId(id)))]);
+      updates.push([ingressSectionKey(id), this.#dropIfOversized(id, buildIngressSection(state, asId(id), tasks))]);
     }
     if (this.#dirtyCertificates.size > 0) updates.push(...this.#certificateSections(state));
     this.#isMeshDirty = false;

@@ -249,6 +249,9 @@ function shortenTexts(status: TaskStatus): TaskStatus {
     ...status,
     ...(status.imageVolumes !== undefined && { imageVolumes: Object.fromEntries(volumes.slice(0, MAX_IMAGE_VOLUMES)) }),
     ...(status.hostname !== undefined && { hostname: truncate(status.hostname) }),
+    ...(status.dataCheck?.changedPath !== undefined && {
+      dataCheck: { changedPath: truncate(status.dataCheck.changedPath) },
+    }),
     reason: withoutQuotedArguments(truncate(status.reason)),
     ...(status.lastOutput === undefined ? {} : { lastOutput: truncate(status.lastOutput) }),
     ...(status.probeAnswer === undefined ? {} : { probeAnswer: withoutQuotedArguments(truncate(status.probeAnswer)) }),

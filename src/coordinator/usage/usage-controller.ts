@@ -12,6 +12,7 @@ import type { Clock } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNodeCounters, type SamplerInput } from "./sampler.ts";
+import type { UsageView } from "../../contract/usage.ts";
 
 /** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;
@@ -22,12 +23,16 @@ const CACHE_TTL_MS = 1_500;
 /** Time between saves. A crash loses at most this much of the history. Each save writes the whole file. */
 const SAVE_INTERVAL_MINUTES = 5;
 
-export type UsageControllerInput = Pick<SamplerInput, "fetchCounters"> & { readonly file: HistoryFile };
+export type UsageControllerInput = Pick<SamplerInput, "fetchCounters"> & {
+  readonly file: HistoryFile;
+  readonly coordinator?: { noteUsage(usage: UsageView): void };
+};
 
 export class UsageController extends Controller implements UsageBackend {
   readonly currentUsage: UsageBackend["currentUsage"];
   readonly rawCounters: UsageBackend["rawCounters"];
   readonly #file: HistoryFile;
+  readonly #coordinator: UsageControllerInput["coordinator"];
   readonly #sampleForHistory: UsageBackend["currentUsage"];
   #history = emptyHistory();
   #routeErrors: ErrorsByRoute = new Map();
@@ -35,11 +40,12 @@ export class UsageController extends Controller implements UsageBackend {
   /** Serialises reads and writes of the file. Never rejects. */
   #fileQueue: Promise<void>;
 
-  constructor(context: ControllerContext, { fetchCounters, file }: UsageControllerInput) {
+  constructor(context: ControllerContext, { fetchCounters, file, coordinator }: UsageControllerInput) {
     super(context, { name: "usage", firstRunAfterMs: untilNextMinuteMs(context.clock), retryMs: MINUTE_MS });
     const { queue, clock, log, worldOf } = this.context;
     const input: SamplerInput = { clock, fetchCounters, world: () => worldOf(queue.state) };
     this.#file = file;
+    this.#coordinator = coordinator;
     this.currentUsage = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
     this.rawCounters = cached(clock, () =>
       Promise.all(
@@ -85,6 +91,7 @@ export class UsageController extends Controller implements UsageBackend {
     const minute = this.#lastCompleteMinute();
     const [usage] = await Promise.all([this.#sampleForHistory(), this.#fileQueue]);
     if (this.isStopped) return;
+    this.#coordinator?.noteUsage(usage);
     const { node, service } = this.context.queue.state;
     recordUsage(this.#history, minute, usage, (id) => node.has(id) || service.has(id));
     this.#isSaved = false;

@@ -33,6 +33,8 @@ import { portFieldsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 import { copyOn, createdNodesOf, pinOf } from "../facts/copies.ts";
 import { sentFileFields } from "./sent-files.ts";
+import { optionalField } from "../model/optional-field.ts";
+import { chosenFailureActionOf } from "../model/update-policy.ts";
 
 /** Returns the key of a task's section. */
 export function taskSectionKey(taskId: string): string {
@@ -56,8 +58,7 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
 
 /**
  * Builds a task's section, with everything that the agent needs to run it without the coordinator. `awaits` lists the
- * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet. A
- * task gets no drain time if no other task can serve its requests while it stops (`isLastServing`).
+ * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet.
  */
 export function taskAssignment(state: State, task: Task): TaskAssignment {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
@@ -101,9 +102,8 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     settleMs: template.settleMs,
     ...portFieldsOf(state, task, version),
     ...leaseOf(template),
-    ...(acceptsConnections(spec) && task.isLastServing !== true
-      ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }
-      : {}),
+    ...optionalField("drainMs", drainMsOf(task, spec)),
+    ...(task.startCause === "update" && chosenFailureActionOf(spec) === undefined && { watchesData: true }),
     ...(mainService === undefined ? {} : { mainService }),
     ...(lastingHostname && { lastingHostname }),
     address: task.address,
@@ -111,6 +111,15 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     volumes: volumesOf(state, task, task.nodeId, template),
     ...(task.imageVolumes && { imageVolumes: task.imageVolumes }),
   };
+}
+
+/** Nearly all requests end within this time, and the held ones wait for it. */
+const GAP_DRAIN_MS = 5_000;
+
+/** One open connection of the last task would delay its replacement for all clients. */
+function drainMsOf({ isLastServing, beginsGap }: Task, spec: ServiceSpec): number | undefined {
+  if (!acceptsConnections(spec)) return undefined;
+  return isLastServing ? beginsGap && GAP_DRAIN_MS : (spec.reach?.drainMs ?? DEFAULT_DRAIN_MS);
 }
 
 function restartPolicyOf({ maxRestarts }: Task, policy: RestartPolicy): RestartPolicy {

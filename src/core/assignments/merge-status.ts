@@ -48,6 +48,7 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     a.healthy === b.healthy &&
     deepEqual(a.ports, b.ports) &&
     deepEqual(a.imageVolumes, b.imageVolumes) &&
+    a.isListening === b.isListening &&
     a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&
     a.containerId === b.containerId &&

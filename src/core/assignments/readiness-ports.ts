@@ -7,6 +7,7 @@ import { FUNCTION_PORT, isServerlessFunction } from "../model/function.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { chosenOrderOf } from "../model/update-policy.ts";
 
 /** Returns the version whose routes lead to a task: its service's current one. A change of routes replaces no task. */
 export function routedVersionOf(state: State, { serviceId, specVersion }: Task): ServiceVersion | undefined {
@@ -18,7 +19,7 @@ export function portFieldsOf(
   state: State,
   task: Task,
   version: ServiceVersion,
-): Pick<TaskAssignment, "awaits" | "watchedPorts" | "requiredPorts"> {
+): Pick<TaskAssignment, "awaits" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"> {
   const routed = routedVersionOf(state, task) ?? version;
   const withRoutes = { ...version.spec, ingress: routed.spec.ingress ?? [] };
   const spec = routed.templateHash === version.templateHash ? withRoutes : version.spec;
@@ -30,6 +31,9 @@ export function portFieldsOf(
   return {
     ...(awaits === undefined ? {} : { awaits }),
     ...(watchedPorts.length === 0 ? {} : { watchedPorts }),
+    ...(watchedPorts.length === 0 &&
+      chosenOrderOf(spec) === undefined &&
+      spec.template.container.networkMode === undefined && { watchesExposedPorts: true }),
     ...(requiredPorts.length === 0 ? {} : { requiredPorts }),
   };
 }

@@ -12,7 +12,15 @@ import { type Command, unchanged } from "./command.ts";
 import { checkRecordVersion, type Unindexed } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { completionRetryOf } from "./retry-rollout.ts";
-import { replaceService, restartService, revertToVersion, type ServiceRef } from "./services.ts";
+import {
+  replaceService,
+  restartService,
+  revertToVersion,
+  type ServiceRef,
+  confirmRollback,
+  checkNothingRemoved,
+  withoutLastChangeFields,
+} from "./services.ts";
 
 /**
  * Pauses a rollout. Task updates that have started will finish, but no new ones start. Throws `conflict` if there is
@@ -35,12 +43,14 @@ export function pauseRollout(input: ServiceRef): Command<Service> {
 }
 
 /**
- * Resumes a paused rollout and ignores its earlier failures. A failed migration runs again. Throws `conflict` if the
- * rollout is not paused.
+ * Resumes a paused rollout and ignores its earlier failures. A failed migration runs again, and so does an update that
+ * davit has rolled back. Throws `conflict` for any other rollout.
  */
 export function resumeRollout(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { service, rollout } = findRollout(state, "resume", input);
+    if (service.isAutoRollback === true && !isPaused(rollout) && service.rolloutRequest?.paused !== true)
+      return retryFailedVersion(state, service, context.nowMs);
     if (!isPaused(rollout) && service.rolloutRequest?.paused !== true)
       throw rolloutConflictError(
         "resume",
@@ -55,6 +65,21 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
   };
 }
 
+function retryFailedVersion(state: State, service: Service, nowMs: number): ReturnType<Command<Service>> {
+  const { version: previousVersion, previousVersion: version = previousVersion } = service;
+  checkNothingRemoved(state, service, version);
+  const changeReason = `version ${version} is tried again`;
+  const next = {
+    ...withoutLastChangeFields(service),
+    version,
+    previousVersion,
+    isRollback: false,
+    changeReason,
+    updatedAtMs: nowMs,
+  };
+  return replaceService(service, next, "service.rollout_resumed", changeReason);
+}
+
 /**
  * Aborts a rollout, so that the service returns to the previous version. This is also possible while the finished
  * rollout is monitored for failures (state "watching"). Throws `conflict` if there is nothing to abort.
@@ -62,6 +87,7 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
 export function abortRollout(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { service, rollout } = findRollout(state, "abort", input);
+    if (service.isAutoRollback === true) return confirmRollback(state, service);
     if (service.isRollback)
       throw rolloutConflictError(
         "abort",

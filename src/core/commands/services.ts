@@ -10,7 +10,7 @@ import { isServerlessFunction } from "../model/function.ts";
 import { optionalField } from "../model/optional-field.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
-import { specHashes } from "../model/spec-hash.ts";
+import { hasSameSpec } from "../model/spec-hash.ts";
 import type { ServicePatch } from "../../contract/services.ts";
 import { withoutIdleReplicas, desiredReplicas } from "../model/scale.ts";
 import { type State, versionKey } from "../model/world.ts";
@@ -35,6 +35,7 @@ import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, rejectedAfterRollback, rollbackTarget, versionBeforeDeployment, versionsOf } from "./versions.ts";
 import { isProgram } from "../model/program.ts";
 import { needsRestartForFiles } from "./volumes/volume-edits.ts";
+import { automaticAfter } from "../model/update-policy.ts";
 
 /**
  * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to
@@ -103,7 +104,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     if (modeChange !== undefined) checkHasOwnReplicas(`update ${service.name}`, spec);
     checkFitsSidecars(state, `update ${service.name}`, spec);
     const imageDigest = nextImageDigest(current, spec, context, patch.force === true);
-    const needsNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
+    const needsNewVersion = !hasSameSpec(current, spec, context.hash) || imageDigest !== current.imageDigest;
     const differences = [
       ...describeDigestChange(current, { spec, imageDigest }),
       ...(needsNewVersion ? describeSpecChange(current.spec, spec) : []),
@@ -162,11 +163,12 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
     if (input.targetVersion === undefined) checkEditedFiles(state, service.name, [service]);
     const storedVersions = versionsOf(state, service.id).map((version) => version.version);
     const chooseHint = `available versions: ${storedVersions.join(", ")}. Choose one with --to in davit service rollback`;
-    if (input.targetVersion === undefined && (service.isAutoRollback === true || service.isAborted === true)) {
-      const outcome = service.isAborted === true ? "was aborted" : "failed";
+    if (service.isAutoRollback === true && (input.targetVersion ?? service.version) === service.version)
+      return confirmRollback(state, service);
+    if (input.targetVersion === undefined && service.isAborted === true) {
       throw new DavitError(
         "conflict",
-        `cannot roll back ${service.name}: it has already returned to version ${service.version}, because the update to version ${service.previousVersion} ${outcome}`,
+        `cannot roll back ${service.name}: it has already returned to version ${service.version}, because the update to version ${service.previousVersion} was aborted`,
         { hint: chooseHint },
       );
     }
@@ -194,6 +196,26 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
     if (targetSpec !== undefined) checkFitsSidecars(state, `roll back ${service.name}`, targetSpec);
     return revertToVersion(state, service, targetVersion, context);
   };
+}
+
+/**
+ * Makes an automatic rollback the user's own. A script asks for one after a failed deployment, and cannot know that
+ * davit has gone back already.
+ */
+export function confirmRollback(state: State, service: Service): CommandOutcome<Service> {
+  const changeSet = new ChangeSet();
+  return changeSet.finish(addRollbackConfirmation(state, changeSet, service));
+}
+
+export function addRollbackConfirmation(state: State, changeSet: ChangeSet, service: Service): Service {
+  const { isAutoRollback: _isAuto, ...rest } = service;
+  const rejectedVersions = rejectedAfterRollback(state, service, service.version);
+  changeSet.addEvent(standardEvent("service.rolled_back", service, alreadyBackNote(service)));
+  return changeSet.replace("service", service, { ...rest, rejectedVersions, isAborted: true });
+}
+
+export function alreadyBackNote({ version, previousVersion }: Service): string {
+  return `davit has already gone back to version ${version}, because version ${previousVersion} failed`;
 }
 
 function checkFitsSidecars(state: State, action: string, spec: ServiceSpec): void {
@@ -453,6 +475,7 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
     template: { ...spec.template, container: patchedContainer },
     update: { ...spec.update, ...patch.update },
     rollback: { ...spec.rollback, ...patch.rollback },
+    ...automaticAfter(spec, (policy, field) => patch[policy]?.[field] !== undefined),
   };
 }
 

@@ -58,7 +58,7 @@ function hasOtherName(container: ContainerSpec): boolean {
 }
 
 /** Such programs take their host name for the ID of their container. */
-function usesDocker({ mounts, env }: ContainerSpec): boolean {
+export function usesDocker({ mounts, env }: ContainerSpec): boolean {
   return "DOCKER_HOST" in env || mounts.some((mount) => mount.kind === "bind" && DOCKER_SOCKET.test(mount.source));
 }
 

@@ -5,6 +5,9 @@ import type { Node, Service } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { currentVersion } from "./current-version.ts";
 import { nodesWithOutdatedRoutes } from "./nodes.ts";
+import { progressDeadlineMs } from "./rollouts.ts";
+import { isHealthy } from "./tasks.ts";
+import { closedPortReason } from "./served-ports.ts";
 
 /**
  * A `slow` node works and will apply the routes, and an `impaired` one may never do so. A `refusing` node cannot serve
@@ -34,6 +37,26 @@ export function routeDelivery(world: World, service: Service, generation: number
   };
   // No node has applied an infinite generation, so these are all nodes that count.
   return nodesWithOutdatedRoutes(world, Infinity, tasks).map((node) => ({ name: node.name, state: stateOf(node) }));
+}
+
+/**
+ * Says which route of a service that has just changed leads to a port on which no task listens. The program may still be
+ * starting. An older fault must not delay the commands that come later.
+ */
+export function awaitedRoute(world: World, service: Service, nowMs: number): string | undefined {
+  const { state } = world;
+  const { spec, createdAtMs } = currentVersion(state, service);
+  if (service.updatedAtMs !== createdAtMs || nowMs - createdAtMs > progressDeadlineMs(spec.update)) return undefined;
+  const statuses = [...state.task.values()]
+    .filter((task) => task.serviceId === service.id && isHealthy(world, task))
+    .map(({ id }) => state.taskStatus.get(id));
+  const route = spec.ingress?.find(
+    ({ port }) => statuses.length > 0 && statuses.every((status) => status?.ports?.open.includes(port) === false),
+  );
+  return (
+    route &&
+    `${route.host}: ${closedPortReason(statuses[0], [route.port]) ?? `no task listens on port ${route.port} yet`}`
+  );
 }
 
 function isImpaired({ state, presence }: World, { id }: Node): boolean {

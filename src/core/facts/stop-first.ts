@@ -7,6 +7,11 @@ import type { TaskTemplate } from "../model/service-spec.ts";
  * volume, or if the task must never run in two places at the same time (`onLeaseLost` is "stop").
  */
 export function needsStopFirst(template: TaskTemplate): boolean {
-  if (template.onLeaseLost === "stop") return true;
-  return template.container.mounts.some((mount) => mount.kind === "volume" && !mount.readOnly);
+  return stopFirstReason(template) !== undefined;
+}
+
+export function stopFirstReason({ onLeaseLost, container }: TaskTemplate): string | undefined {
+  if (onLeaseLost === "stop") return "it must never run twice";
+  const mount = container.mounts.find((each) => each.kind === "volume" && !each.readOnly);
+  return mount && `it can write to ${mount.target}`;
 }

@@ -278,6 +278,7 @@ export const serviceRule = fields<ServiceSpec>({
   ingress: each(routeRule),
   replaceAfterMs: "allowed",
   unpinned: "allowed",
+  automatic: "allowed",
   scale: fields({ min: "allowed", idleMs: "allowed", ports: "allowed", sleep: "allowed" }),
   autoscale: fields({ min: "allowed", max: "allowed", cpuCores: "allowed", requestsPerSecond: "allowed" }),
   rebalance: "allowed",

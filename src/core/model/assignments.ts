@@ -62,6 +62,10 @@ export type TaskAssignment = {
   readonly awaits?: ReadinessPorts;
   /** The agent reports whether the task listens on these TCP ports, for as long as it runs. */
   readonly watchedPorts?: readonly number[];
+  /** The agent reports `isListening`. */
+  readonly watchesExposedPorts?: true;
+  /** The agent reports `dataCheck`. */
+  readonly watchesData?: true;
   /** The watched ports without which the task does not become healthy, even if its health check passes. */
   readonly requiredPorts?: readonly number[];
   /**

@@ -57,6 +57,8 @@ export const FIRST_PROTOCOL = {
   sentFiles: 10,
   /** The coordinator records the sources of images and the env files of stacks, and keeps rolled-back images out. */
   stackInputs: 10,
+  /** The coordinator accepts the field `automatic` of a service. */
+  automaticUpdates: 10,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

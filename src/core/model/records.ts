@@ -192,6 +192,8 @@ export type Service = {
    * lacks it until it is changed or restarted, so that the upgrade leaves its placement alone.
    */
   readonly keepsHostTies?: true;
+  /** Set if another service had one of its routes when it was created, as after a change of its name. */
+  readonly takesOverRoutes?: true;
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
   readonly stopped?: true;
   /**
@@ -389,6 +391,8 @@ export type Task = {
    * stopped, and does not wait for open connections.
    */
   readonly isLastServing?: true;
+  /** Set if the task is stopping, and the ingress holds requests until its replacement is ready. */
+  readonly beginsGap?: true;
   /** When `desired` changed from "running" to another state. */
   readonly endedAtMs?: WallMs;
 };
@@ -403,6 +407,9 @@ export type PortReport = {
   readonly open: readonly number[];
   readonly closed: readonly { readonly port: number; readonly reason: string }[];
 };
+
+/** `changedPath` is one file or folder in the container. It is absent if the data is unchanged. */
+export type DataCheck = { readonly changedPath?: string };
 
 /** The status of a task as reported by the node's agent. Written by sessions only. Key: the task's id. */
 export type TaskStatus = {
@@ -424,6 +431,10 @@ export type TaskStatus = {
   readonly healthy?: boolean;
   /** Absent before the first result, and from older agents. */
   readonly ports?: PortReport;
+  /** Set once the task listens on an exposed port, if its assignment asks for that. */
+  readonly isListening?: true;
+  /** What the task's ended attempts have done to its data. Absent if that is not known. */
+  readonly dataCheck?: DataCheck;
   /** When this attempt's container started, by the agent's wall clock. */
   readonly startedAtMs?: WallMs;
   readonly containerId?: string;

@@ -19,6 +19,10 @@ export type Rollout = {
   readonly message: string;
   /** The TCP ports on which the new tasks must listen, because the old ones served their clients. */
   readonly requiredPorts?: readonly number[];
+  /** Set if all tasks had `fromVersion` and were healthy when the rollout began. */
+  readonly wasHealthy?: true;
+  /** Set once a failed version may have changed the data. Later rollouts keep it until one of them has succeeded. */
+  readonly isDataNewer?: true;
   /** Set while the rollout is blocked by a dependency. `message` names that service. */
   readonly isBlocked?: true;
   /** When the last batch became healthy. The next batch starts `delayMs` later. */

@@ -1,11 +1,11 @@
 // Hashes a service's spec in canonical form, so that key order does not matter. The number of replicas is excluded,
 // because scaling creates no new version. Pure.
 
-import { canonicalJson } from "./canonical.ts";
+import { canonicalJson, deepEqual } from "./canonical.ts";
 import type { ServiceMode, ServiceSpec } from "./service-spec.ts";
 
 export type SpecHashes = {
-  /** Hash of the whole spec except the number of replicas. A different hash means a new version. */
+  /** Hash of the whole spec except the number of replicas and `automatic`. Compare it with `hasSameSpec`. */
   readonly hash: string;
   /** Hash of the task template. Tasks are replaced only if this changes. */
   readonly templateHash: string;
@@ -18,10 +18,21 @@ type Hash = (text: string) => string;
 const knownHashes = new WeakMap<object, { readonly hash: Hash; readonly digest: string }>();
 
 export function specHashes(spec: ServiceSpec, hash: Hash): SpecHashes {
+  const { automatic: _automatic, ...hashed } = spec;
   return {
-    hash: hashOnce(spec, { ...spec, mode: withoutReplicas(spec.mode) }, hash),
+    hash: hashOnce(spec, { ...hashed, mode: withoutReplicas(spec.mode) }, hash),
     templateHash: templateHashOf(spec, hash),
   };
+}
+
+/** Releases before 0.5.0 neither store nor send `automatic`. An unchanged Compose file must stay unchanged for both. */
+export function hasSameSpec(
+  stored: { readonly spec: ServiceSpec; readonly hash: string },
+  spec: ServiceSpec,
+  hash: Hash,
+): boolean {
+  const [before, after] = [stored.spec.automatic, spec.automatic];
+  return stored.hash === specHashes(spec, hash).hash && deepEqual(before ?? after, after ?? before);
 }
 
 export function templateHashOf({ template }: ServiceSpec, hash: Hash): string {

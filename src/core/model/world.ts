@@ -50,6 +50,8 @@ export type World = {
   readonly presence: ReadonlyMap<NodeId, Presence>;
   /** The latest metrics of each node. */
   readonly metrics: ReadonlyMap<NodeId, NodeMetrics>;
+  /** The memory of each service's largest task at the last measurement, by the service's ID. */
+  readonly taskMemoryBytes?: ReadonlyMap<string, number>;
   readonly appliedGenerations: ReadonlyMap<NodeId, AppliedGenerations>;
   /**
    * Nodes that have not connected since the coordinator started and are still in their grace period. Absent if there

@@ -39,7 +39,7 @@ import { invariant } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
-import { type Presence, versionKey, type World } from "../model/world.ts";
+import { type Presence, versionKey, type World, volumeByName } from "../model/world.ts";
 import { colocatedTask, schedulingContext } from "../place/scheduling-context.ts";
 import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
 import { nodesForTemplates } from "../facts/node-constraints.ts";
@@ -55,10 +55,13 @@ import {
 import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
 import { exceededTaskLimit } from "./task-limit.ts";
-import { blocksPlacement } from "./old-writers.ts";
+import { blocksPlacement, handsOverData } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import type { Wait } from "./wait.ts";
 import { imageVolumePinsOf, pinToInherit } from "../facts/image-volumes.ts";
+import { FreeMemory } from "./free-memory.ts";
+import { isConfiguration } from "../facts/sent-files.ts";
+import { chosenFailureActionOf } from "../model/update-policy.ts";
 
 /**
  * The conditions under which an up-to-date service must be planned again, in addition to changes of its own records or
@@ -109,7 +112,9 @@ export class ClusterView {
   readonly #stopping = new Map<TaskId, Task>();
   readonly #unmetDependencies = new Map<ServiceId, string | undefined>();
   #usage: ClusterUsage | undefined;
+  #freeMemory: FreeMemory | undefined;
   #lockedVolumes: readonly LockedVolume[] | undefined;
+  #removedWriters: readonly Task[] | undefined;
   #leasedTasks: readonly Task[] | undefined;
   #sidecarsByMainId: ReturnType<typeof sidecarsByMainId> | undefined;
   #wakeAtMs: number | undefined;
@@ -223,12 +228,16 @@ export class ClusterView {
     return !this.isUnresponsiveFor(task.nodeId, taskReplacementDelayMs(world, task));
   }
 
-  /** Returns a leased task of another slot or service that may still run and must stop before the requested task. */
-  findBlockingLeasedTask(request: PlacementRequest): Task | undefined {
+  /** Returns a task of another slot or service that may still run and must stop before the requested task. */
+  findOldWriter(request: PlacementRequest): Task | undefined {
     const { usage } = this;
     const { state } = this.#world;
     this.#leasedTasks ??= leasedTasks(state);
-    return this.#leasedTasks.find((task) => blocksPlacement(state, usage, task, request) && this.mayStillRun(task));
+    this.#removedWriters ??= [...state.task.values()].filter((task) => !state.service.has(task.serviceId));
+    return (
+      this.#leasedTasks.find((task) => blocksPlacement(state, usage, task, request) && this.mayStillRun(task)) ??
+      this.#removedWriters.find((task) => handsOverData(state, task, request) && this.mayStillRun(task))
+    );
   }
 
   /** The fencing token for tasks that this plan places: a rising number with which storage can refuse an older task. */
@@ -342,11 +351,18 @@ export class ClusterView {
 
   /**
    * Returns the names of the nodes that have not applied this generation (version) of the routes yet. Lost nodes are
-   * left out, and so are edge nodes outside the task's site.
+   * left out, and so are edge nodes outside the task's site. While requests are held, so are silent nodes.
    */
   nodesWithOutdatedRoutes(generation: number, task: Task): readonly string[] {
     this.#hasReadClusterState = true;
-    return nodesWithOutdatedRoutes(this.#world, generation, [task]).map(({ name }) => name);
+    return nodesWithOutdatedRoutes(this.#world, generation, [task])
+      .filter(
+        ({ id }) =>
+          task.beginsGap !== true ||
+          this.#world.presence.get(id) === "ready" ||
+          this.#world.connecting?.has(id) === true,
+      )
+      .map(({ name }) => name);
   }
 
   /** The first routes generation that will reflect this plan's removals, or 0 while there are no routes. */
@@ -434,6 +450,17 @@ export class ClusterView {
     return this.#usage;
   }
 
+  get freeMemory(): FreeMemory {
+    this.#hasReadClusterState = true;
+    return (this.#freeMemory ??= new FreeMemory(this.#world));
+  }
+
+  /** Whether the volume has only files that were sent with its stack. */
+  isConfiguration(name: string): boolean {
+    const volume = volumeByName(this.#world.state, name);
+    return volume !== undefined && isConfiguration(this.#world.state, volume);
+  }
+
   /** Records that this plan stops a task. Returns false if that was already recorded. */
   recordStop(task: Task): boolean {
     if (this.#stopping.has(task.id)) return false;
@@ -480,7 +507,12 @@ export class ClusterView {
       if (version === undefined || removedNeedOf(state, version) !== undefined) return undefined;
       return grantsToReturnTo(state, failed, version).length === 0 ? version : undefined;
     };
-    return lastGoodVersion(service, usableVersion, rollout);
+    // A version that was serving has proved itself, even if the next deployment came within its monitor period.
+    const wasServing = rollout.wasHealthy === true && chosenFailureActionOf(failed.spec) === undefined;
+    return (
+      (wasServing ? usableVersion(rollout.fromVersion ?? 0) : undefined) ??
+      lastGoodVersion(service, usableVersion, rollout)
+    );
   }
 
   /** Returns a removed volume or secret that the rollout's previous version needs. */
@@ -505,7 +537,7 @@ export class ClusterView {
   simulatePlacement(service: Service, version: number, target: PlacementTarget): Allocation | undefined {
     const { replacedTask } = target;
     const request = this.#requestFor(service, version, target);
-    if (this.findBlockingLeasedTask(request) !== undefined) return undefined;
+    if (this.findOldWriter(request) !== undefined) return undefined;
     const tryPlace = (): Placement => this.place(request, replacedTask?.record.nodeId);
     const placement = replacedTask === undefined ? tryPlace() : this.usage.withoutTask(replacedTask.record, tryPlace);
     return "placed" in placement ? placement.placed : undefined;

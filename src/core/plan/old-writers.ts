@@ -1,14 +1,15 @@
-// Decides whether a new task must wait for an old task that has a lease (a time-limited right to run). This file covers
-// old tasks outside the new task's slot (its position in its service). The new task waits in two cases: the old task
-// uses a stale copy of the new task's volume, or the service was removed and deployed again. Pure.
+// Decides whether a new task must wait for an old task outside its slot (its position in its service). It waits for a
+// task with a lease (a time-limited right to run) that uses a stale copy of its volume, or whose service was removed and
+// deployed again. It also waits for the task of a removed service whose data it takes over. Pure.
 
 import { volumeNames } from "../facts/per-replica-volumes.ts";
 import { isGlobalService, nodesWith, tiedNodesOf } from "../facts/copies.ts";
-import { serviceNameOf } from "../facts/tasks.ts";
+import { serviceNameOf, templateOf } from "../facts/tasks.ts";
 import type { Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { ClusterUsage } from "../place/cluster-usage.ts";
 import type { PlacementRequest } from "../place/placement-request.ts";
+import { localDataOf } from "../facts/task-data.ts";
 
 /** Whether the requested task must not be placed while `old` may run. */
 export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, request: PlacementRequest): boolean {
@@ -34,4 +35,11 @@ function usesStaleVolumeData(usage: ClusterUsage, old: Task, { template, slot, m
 function isFromRemovedServiceOfSameName(state: State, old: Task, { serviceId, slot }: PlacementRequest): boolean {
   if (old.slot !== slot || state.service.has(old.serviceId)) return false;
   return serviceNameOf(old, state) === state.service.get(serviceId)?.name;
+}
+
+/** Whether a new service writes where `old`, the task of a removed service, does. That is how a service is renamed. */
+export function handsOverData(state: State, old: Task, { serviceId, template }: PlacementRequest): boolean {
+  if ((state.service.get(serviceId)?.createdAtMs ?? 0) < old.createdAtMs) return false;
+  const oldData = localDataOf(templateOf(state, old)?.container ?? { mounts: [] });
+  return localDataOf(template.container).some(({ source }) => oldData.some((data) => data.source === source));
 }

@@ -12,7 +12,7 @@ import type { ClusterView } from "./cluster-view.ts";
 import { maxRestartsField } from "./migrations.ts";
 import { requiredPortsField } from "./required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
-import type { Step } from "./step.ts";
+import type { Step, GapFields } from "./step.ts";
 import { type Wait, waitFields } from "./wait.ts";
 import { makeCurrent, placerOf } from "../volumes/make-current.ts";
 
@@ -174,7 +174,7 @@ export class PlanBuilder {
    * Stops a task gracefully by removing it from the routes first (the "deregister" step). That step is skipped if the
    * task has no running container or its node is lost. An unplaced task is deleted (the "removeTask" step).
    */
-  stopGracefully(task: EvaluatedTask, reason: string, cause?: StopCause): void {
+  stopGracefully(task: EvaluatedTask, reason: string, cause?: StopCause, gap?: GapFields): void {
     const { record, status, isOnLostNode } = task;
     if (record.deregistration !== undefined || !this.view.recordStop(record)) return;
     if (record.nodeId === undefined) {
@@ -191,6 +191,7 @@ export class PlanBuilder {
         atMs: nowMs,
         reason,
         ...(cause && { cause }),
+        ...(gap && { gap }),
       });
     }
   }
@@ -199,10 +200,10 @@ export class PlanBuilder {
    * Stops a task whose replacement is waiting for it to stop. If no other task is serving, this task stays in the
    * routes until it has stopped. Its connections are then not drained, because a single open connection would delay the
    * replacement for all clients. If the Compose file sets a drain time (`reach.drainMs`), the task is stopped
-   * gracefully instead.
+   * gracefully instead. If the service has ingress routes, the nodes first begin to hold their requests.
    */
   stopForReplacement(
-    { tasks, versionOf }: ServiceSnapshot,
+    { tasks, version, versionOf }: ServiceSnapshot,
     task: EvaluatedTask,
     reason: string,
     cause?: StopCause,
@@ -214,10 +215,22 @@ export class PlanBuilder {
       other.isActive &&
       other.isHealthy &&
       other.record.weight > 0 &&
-      !this.view.isStopping(other.record);
+      !this.view.isStopping(other.record) &&
+      this.view.volumeLockReason(other.record) === undefined;
     const hasDrainTime = versionOf(record.specVersion)?.spec.reach?.drainMs !== undefined;
-    if (isNotRunning || hasDrainTime || tasks.some(isServing)) return this.stopGracefully(task, reason, cause);
+    if (isNotRunning || tasks.some(isServing)) return this.stopGracefully(task, reason, cause);
+    if ((version.spec.ingress ?? []).length > 0)
+      return this.stopGracefully(task, reason, cause, {
+        beginsGap: true,
+        ...(!hasDrainTime && { isLastServing: true }),
+      });
+    if (hasDrainTime) return this.stopGracefully(task, reason, cause);
     if (record.deregistration === undefined && this.view.recordStop(record)) this.#stop(task, reason, cause, true);
+  }
+
+  /** Stops a task that gets no connections, without waiting for the nodes' routes. */
+  stopAtOnce(task: EvaluatedTask, reason: string): void {
+    if (this.view.recordStop(task.record)) this.#stop(task, reason);
   }
 
   #stop({ record, template }: EvaluatedTask, reason: string, cause?: StopCause, isLastServing = false): void {
@@ -273,7 +286,7 @@ export class PlanBuilder {
     const conflictingTask = this.#findConflictingTask(task, version);
     if (conflictingTask !== undefined) return this.view.waitForBlockingTask(service, task, conflictingTask);
     const request = placementRequest(service, version, task, avoid);
-    const blockingTask = this.view.findBlockingLeasedTask(request);
+    const blockingTask = this.view.findOldWriter(request);
     if (blockingTask !== undefined) return this.view.stopWaitReason(blockingTask);
     const placement = this.view.place(request);
     // Preempt no task if nodes that may be eligible are about to connect.

@@ -3,14 +3,7 @@
 // Pure.
 
 import { volumeNames } from "../facts/per-replica-volumes.ts";
-import {
-  runsBothVersions,
-  isPausedByFailure,
-  isRejected,
-  phaseOf,
-  policyOf,
-  formatRoundedDuration,
-} from "../facts/rollouts.ts";
+import { runsBothVersions, isPausedByFailure, isRejected, phaseOf, formatRoundedDuration } from "../facts/rollouts.ts";
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import { backoffMs } from "../model/backoff.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -27,6 +20,7 @@ import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts";
 import { needsStopFirst } from "../facts/stop-first.ts";
 import type { Wait } from "./wait.ts";
+import { chosenOrderOf } from "../model/update-policy.ts";
 
 /** The minimum delay before a failed task is replaced. */
 const REFILL_DELAY_MS = 1_000;
@@ -247,8 +241,8 @@ export function reasonToWait(
 
 /**
  * Returns the version for a new task that is not created by a rollout. A slot that the rollout has not reached keeps
- * its version, and a failed version gets no new tasks. While two versions run side by side, `taskSet` says whether the
- * new or the old tasks are being planned.
+ * its version, and a failed version gets no new tasks unless it may have changed the data. While two versions run side
+ * by side, `taskSet` says whether the new or the old tasks are being planned.
  */
 function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: EvaluatedTask | undefined): number {
   const { service, rollout, taskSet, versionOf } = snapshot;
@@ -266,6 +260,7 @@ function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: E
   }
   if (isPausedByFailure(rollout) && rollout.state === "paused") {
     const needsLastGoodVersion = previousVersion === undefined || previousVersion === rollout.toVersion;
+    if (needsLastGoodVersion && rollout.isDataNewer) return service.version;
     const version = needsLastGoodVersion ? view.fallbackVersion(service, rollout)?.version : previousVersion;
     return isStored(version) ? version : service.version;
   }
@@ -357,13 +352,13 @@ function findConflictingWriter(slot: Slot, task: EvaluatedTask): EvaluatedTask |
  */
 function findOutdatedBlocker(
   view: ClusterView,
-  { rollout, version }: ServiceSnapshot,
+  { service, rollout, version }: ServiceSnapshot,
   slot: Slot,
   task: EvaluatedTask,
 ): EvaluatedTask | undefined {
   if (rollout === undefined || isPausedByFailure(rollout) || runsBothVersions(rollout) || !task.isCurrent)
     return undefined;
-  if (policyOf(version.spec, rollout).order === "start-first") return undefined;
+  if (chosenOrderOf(version.spec, service.isRollback) === "start-first") return undefined;
   return slot.active.find(
     (other) =>
       other.record.nodeId !== undefined &&
@@ -446,7 +441,7 @@ function replace(
   if (placement !== undefined && mayBePrepared(view, snapshot.versionOf(version)?.spec.template, placement, task))
     return builder.prepareReplacement(snapshot, input, placement, task.record);
   builder.createTask(snapshot, { ...input, waitReason: view.stopWaitReason(task.record) });
-  builder.stopGracefully(task, reason);
+  builder.stopForReplacement(snapshot, task, reason);
 }
 
 /**

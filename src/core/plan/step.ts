@@ -77,6 +77,7 @@ export type Step =
       readonly atMs: number;
       readonly reason: string;
       readonly cause?: StopCause;
+      readonly gap?: GapFields;
     }
   /**
    * Second phase of a stop: orders the agent to shut the task down. `isLastServing` keeps the task in the routes until
@@ -235,6 +236,8 @@ function pinVolume({ volumeId, nodeId, by }: Extract<Step, { kind: "pin" }>, sta
   return [putPin(makeCurrent(pinOf(state, volumeId), [nodeId], { kind: "placed", by }))];
 }
 
+export type GapFields = Pick<Task, "beginsGap" | "isLastServing">;
+
 type TaskEditStep = Extract<
   Step,
   { kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" }
@@ -299,6 +302,7 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
         ...task,
         desiredReason: step.reason,
         ...(step.cause && { stopCause: step.cause }),
+        ...step.gap,
         deregistration,
       });
     }

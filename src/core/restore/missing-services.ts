@@ -157,7 +157,7 @@ function missingParts({ backup, state, reports, newerTasks }: ComparisonInput, s
 function differentSettings({ state, routes }: ComparisonInput, id: ServiceId): readonly string[] {
   const [reported, restored] = [serviceRoutesOf(routes, id), buildServiceSection(state, id, [])];
   if (reported === undefined || restored === undefined) return [];
-  const [reportedIngress, restoredIngress] = [ingressRoutesOf(routes, id), buildIngressSection(state, id)];
+  const [reportedIngress, restoredIngress] = [ingressRoutesOf(routes, id), buildIngressSection(state, id, [])];
   // Ignore policy rules whose calling service is missing or is a one-off job: they are not a change to this service.
   const policyOf = ({ policy }: ServiceRoutes): unknown =>
     policy?.filter(({ from }) => state.service.has(from) && state.service.get(from)?.oneOffSourceId === undefined);

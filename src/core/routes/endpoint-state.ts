@@ -37,8 +37,8 @@ export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: bo
  * task can serve requests.
  */
 function endpointStateOf(state: State, task: Task, isJob: boolean): EndpointState {
-  const isStopping = task.desired !== "running" && task.isLastServing !== true;
-  if (isJob || isStopping || task.deregistration !== undefined) return "out";
+  const isStopping = task.desired !== "running" || task.deregistration !== undefined;
+  if (isJob || (isStopping && task.isLastServing !== true)) return "out";
   if (task.nodeId === undefined || isStoredAsLost(state, task.nodeId)) return "waiting";
   return wasReady(state, task) ? "in" : "waiting";
 }

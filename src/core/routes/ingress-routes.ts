@@ -8,6 +8,8 @@ import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../model/dash
 import { withSupportedErrorPages } from "../model/ingress.ts";
 import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
+import type { Task } from "../model/records.ts";
+import { plannedGapOf } from "./planned-gap.ts";
 
 export const CHALLENGE_SECTION_KEY = "challenge";
 
@@ -29,7 +31,11 @@ export function certificateSectionKey(name: string): string {
  * another service may take over its host names immediately. `sleepsLightly` means that the last task of an idle service
  * is paused instead of stopped (`sleep: light`).
  */
-export function buildIngressSection(state: State, serviceId: ServiceId): IngressRoutes | undefined {
+export function buildIngressSection(
+  state: State,
+  serviceId: ServiceId,
+  tasks: readonly Task[],
+): IngressRoutes | undefined {
   const service = state.service.get(serviceId);
   const spec =
     service === undefined ? undefined : state.serviceVersion.get(versionKey(serviceId, service.version))?.spec;
@@ -38,7 +44,16 @@ export function buildIngressSection(state: State, serviceId: ServiceId): Ingress
   // Commands refuse routes at the dashboard's host name, but an automatic rollback or a restore can bring one back.
   const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withSupportedErrorPages);
   const sleepsLightly = spec.scale?.sleep === "light";
-  return { kind: "ingress", serviceId, name, maintenance, routes, ...(sleepsLightly && { sleepsLightly }) };
+  const gap = plannedGapOf(state, service, tasks);
+  return {
+    kind: "ingress",
+    serviceId,
+    name,
+    maintenance,
+    routes,
+    ...(sleepsLightly && { sleepsLightly }),
+    ...(gap && { gap }),
+  };
 }
 
 /**

@@ -105,6 +105,7 @@ const specSettings = describeFields<specs.ServiceSpec>({
   rollback: (policy) => policySettings("rollback", policy),
   job: jobSettings,
   reach: endpointSettings,
+  automatic: () => [],
   unpinned: describeConverted("x-davit.unpinned", (paths) => paths),
   replaceAfterMs: describeConverted("x-davit.replace_after", formatComposeDuration),
   scale: describeConverted("x-davit.scale", ({ min, idleMs, sleep }) => ({

@@ -14,6 +14,7 @@ import { mayDeploy } from "./live.ts";
 import { startCall } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";
+import { describeOrder } from "../../client/update-order.ts";
 
 const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';
@@ -168,8 +169,10 @@ function DeployPlan({
         columns={{
           Step: ({ kind }) => <Badge status={[STEP_TONES[kind], kind]} />,
           Subject: ({ subject }) => `${subject.kind} ${subject.name}`,
-          Change: ({ kind, description, replacesTasks }) =>
-            description + (kind === "update" && replacesTasks ? " (replaces its tasks)" : ""),
+          Change: ({ kind, description, replacesTasks, order }) =>
+            description +
+            (kind === "update" && replacesTasks ? " (replaces its tasks)" : "") +
+            (order === undefined ? "" : `; ${describeOrder(order)}`),
         }}
       />
       {warnings.map((warning) => (

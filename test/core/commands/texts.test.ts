@@ -111,7 +111,7 @@ describe("values stored by an earlier release", () => {
     const [service] = state.service.values();
     if (service === undefined) throw new Error("nothing was deployed");
     expect(buildServiceSection(state, service.id, [])?.ports).toEqual([{ published: 81, target: 80, protocol: "tcp" }]);
-    expect(buildIngressSection(state, service.id)?.routes).toEqual([
+    expect(buildIngressSection(state, service.id, [])?.routes).toEqual([
       { ...ROUTE, errorPages: { "503": "<p>sorry</p>" } },
     ]);
     expect(findIgnoredSettings(state).map(({ service: name, reason }) => `${name}: ${reason.slice(0, 40)}`)).toEqual([

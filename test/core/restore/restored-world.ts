@@ -35,7 +35,7 @@ export function reportsOf(state: State, silent: readonly string[] = []): Readonl
   const routes: readonly RoutesSection[] = [
     ...[
       buildDashboardSection(state),
-      ...[...state.service.values()].map(({ id }) => buildIngressSection(state, id)),
+      ...[...state.service.values()].map(({ id }) => buildIngressSection(state, id, [])),
     ].filter((section) => section !== undefined),
     ...(mesh === undefined ? [] : [mesh]),
     ...[...state.network.values()].map(buildNetworkSection),

@@ -8,8 +8,8 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
     name: "a deregistered task stays in the routes",
     invariant: "S15",
     in: "endpointStateOf",
-    find: '|| task.deregistration !== undefined) return "out";',
-    replace: ') return "out";',
+    find: "|| task.deregistration !== undefined;",
+    replace: ";",
   },
   {
     name: "a task is stopped before nodes acknowledge its deregistration",

@@ -76,7 +76,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
   {
     name: "a move waits for the open connections of the only task",
     in: "PlanBuilder.stopForReplacement",
-    find: "isNotRunning || hasDrainTime || tasks.some(isServing)",
+    find: "isNotRunning || tasks.some(isServing)",
     replace: "true",
     test: { file: "test/core/commands/volumes/volume-transfers.test.ts", title: "without draining its connections" },
   },

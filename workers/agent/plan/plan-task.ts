@@ -27,7 +27,7 @@ import {
   startOperation,
   stopOperation,
 } from "./task-operations.ts";
-import { advanceRun, markUnhealthy, endAttempt, isFinalState, nextAttempt } from "./transitions.ts";
+import { advanceRun, markUnhealthy, endAttempt, isFinalState, nextAttempt, withDataCheck } from "./transitions.ts";
 import {
   attemptOf,
   isUp,
@@ -173,7 +173,7 @@ function planShutdown(
     };
   if (current !== undefined && current.exitInfo === undefined)
     return { run, operations: [readExitInfoOperation(taskId, current)], isConverged: false };
-  const { healthy, ...status } = run.status;
+  const { healthy, ...status } = (current === undefined ? run : withDataCheck(run, undefined)).status;
   // The output of a task that did not become ready may tell why its update was rolled back.
   const lastOutput = healthy === true ? "" : (current?.exitInfo?.lastOutput ?? "");
   const changes = {
@@ -276,7 +276,13 @@ function planAttempt(
       if (container.exitInfo === undefined)
         return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false };
       return {
-        run: endAttemptOnExit(input, assignment, run, container, container.exitInfo.lastOutput),
+        run: endAttemptOnExit(
+          input,
+          assignment,
+          withDataCheck(run, container.exitInfo.dataCheck),
+          container,
+          container.exitInfo.lastOutput,
+        ),
         operations: [],
         isConverged: false,
         wakeAtMs: input.nowMs,

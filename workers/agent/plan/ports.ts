@@ -40,21 +40,40 @@ export function planPorts(
 ): PortPlan {
   const isReady = run.status.healthy === true;
   const awaited = isReady && assignment.awaits?.called.length === 0 ? [] : awaitedPorts(assignment, container);
-  const ports = sortedPorts([...awaited, ...(assignment.watchedPorts ?? [])]);
+  const exposed = exposedPortsToWatch(assignment, run, container);
+  const ports = sortedPorts([...awaited, ...exposed, ...(assignment.watchedPorts ?? [])]);
   const { id: containerId, pid } = container;
   if (pid === undefined || ports.length === 0) return { readiness: health, run: withReport(run, undefined) };
   const target = { containerId, pid, ports, isCheckPending: !isReady && health.kind === "pending" };
   const scan = portScanOf(target);
-  const reported = scan === undefined ? run : withReport(run, reportOf(assignment, run, scan));
+  const reported =
+    scan === undefined ? run : withReport(withListening(run, exposed, scan), reportOf(assignment, run, scan));
   const readiness = health.kind === "pending" ? health : readinessOf(assignment, reported, awaited, scan);
   const hasMetRequirement = readiness.kind === "healthy" && requiredPorts(assignment, run).length > 0;
+  // A health check can pass before any port is open. The coordinator must tell that from an agent that reports none.
+  const needsReport = readiness.kind === "healthy" && assignment.watchedPorts !== undefined;
+  const next = needsReport ? withReport(reported, reported.status.ports ?? { open: [], closed: [] }) : reported;
   const delayMs = scan === undefined ? Infinity : nextLimitInMs(assignment, ports, scan);
   return {
     readiness,
-    run: hasMetRequirement ? { ...reported, hasOpenedRequiredPorts: true } : reported,
+    run: hasMetRequirement ? { ...next, hasOpenedRequiredPorts: true } : next,
     portTarget: { ...target, isAwaited: !isReady && health.kind === "healthy" && readiness.kind === "pending" },
     ...(delayMs === Infinity ? {} : { wakeAtMs: nowMs + delayMs }),
   };
+}
+
+/** They tell a server from a worker that has the same image. */
+function exposedPortsToWatch(
+  { watchesExposedPorts, awaits }: TaskAssignment,
+  { status }: TaskRun,
+  { exposedPorts = [] }: ObservedContainer,
+): readonly number[] {
+  return watchesExposedPorts && !status.isListening ? [...(awaits?.declared ?? []), ...exposedPorts] : [];
+}
+
+function withListening(run: TaskRun, exposed: readonly number[], { sockets }: PortScan): TaskRun {
+  const isListening = missingPorts(exposed, sockets).length < exposed.length;
+  return isListening ? { ...run, status: { ...run.status, isListening } } : run;
 }
 
 function requiredPorts(assignment: TaskAssignment, run: TaskRun): readonly number[] {

@@ -5,7 +5,7 @@
 
 import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
+import type { TaskState, TaskStatus, DataCheck } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { stateRank } from "../../../src/core/assignments/merge-status.ts";
 import { decideRetry, MAX_RETRY_TIMESTAMPS } from "./restart.ts";
@@ -42,6 +42,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     ...(run.status.failureCause === undefined ? {} : { failureCause: run.status.failureCause }),
     exhausted: false,
     ...(run.status.imageVolumes && { imageVolumes: run.status.imageVolumes }),
+    ...(run.status.dataCheck && { dataCheck: run.status.dataCheck }),
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
   };
   const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRY_TIMESTAMPS);
@@ -125,4 +126,10 @@ export function markStartFailed(run: TaskRun, reason: string): TaskRun {
  */
 export function markUnhealthy(run: TaskRun, reason: string, probeOutput: string): TaskRun {
   return { ...run, failureReason: reason, status: { ...run.status, healthy: false, reason, probeAnswer: probeOutput } };
+}
+
+/** Records what an ended attempt has done to the data. A change by an earlier attempt stays. */
+export function withDataCheck(run: TaskRun, dataCheck: DataCheck | undefined): TaskRun {
+  const { dataCheck: earlier, ...status } = run.status;
+  return earlier?.changedPath === undefined ? { ...run, status: { ...status, ...(dataCheck && { dataCheck }) } } : run;
 }

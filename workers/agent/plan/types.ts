@@ -3,7 +3,7 @@
 
 import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { TaskStatus, DataCheck } from "../../../src/core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import type {
@@ -67,7 +67,7 @@ export type TaskRun = {
 };
 
 /** The details of an exited container that the planner needs to report the reason. */
-export type ExitInfo = { readonly lastOutput: string };
+export type ExitInfo = { readonly lastOutput: string; readonly dataCheck?: DataCheck };
 
 export type ObservedContainer = EngineContainer & {
   /** Set once the exit details have been collected. */

@@ -26,6 +26,7 @@ import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
 import type { SlowDownloads } from "./slow-downloads.ts";
+import type { DataCheck } from "../../../src/core/model/records.ts";
 
 /**
  * The large folders that tasks on this node mount. Each is stored like an image, and identified by an image reference.
@@ -66,6 +67,7 @@ export type ExecuteContext = {
    * Otherwise records that the task is about to use the volumes.
    */
   readonly checkAndRecordVolumeUse: (taskId: TaskId) => Promise<void>;
+  readonly checkData: (taskId: TaskId) => Promise<DataCheck | undefined> | undefined;
   /**
    * If the task has a lease (a time-limited right to run), sets the container's parent cgroup to one that the host's
    * watchdog monitors. Otherwise returns the request unchanged.
@@ -246,7 +248,7 @@ async function runContainerOperation(
       await engine.updateContainer(operation.containerId, operation.resources, operation.memorySwapBytes);
       return { ok: true };
     case "readExitInfo":
-      await collectExitInfo(context, operation.containerId);
+      await collectExitInfo(context, operation);
       return { ok: true };
     case "stop":
       await stop(context, operation);
@@ -351,11 +353,15 @@ async function stop(context: ExecuteContext, operation: OperationOf<"stop">): Pr
 }
 
 /** Caches an exited container's state and last log lines. */
-async function collectExitInfo(context: ExecuteContext, containerId: string): Promise<void> {
+async function collectExitInfo(
+  context: ExecuteContext,
+  { taskId, containerId }: OperationOf<"readExitInfo">,
+): Promise<void> {
   const { engine, view } = context;
   await view.inspect(containerId);
   const container = view.container(containerId);
   if (container === undefined) return;
   const lastOutput = await readLastLogLines(engine, containerId, container.tty === true);
-  view.put({ ...container, exitInfo: { lastOutput } });
+  const dataCheck = await context.checkData(taskId);
+  view.put({ ...container, exitInfo: { lastOutput, ...(dataCheck && { dataCheck }) } });
 }

@@ -7,7 +7,7 @@ import { type ListeningSocket, listensForClients, SOCKET_TABLES, type SocketTabl
 import { CLOSED_AFTER_MS, reachablePorts } from "../plan/ports.ts";
 import type { PortScan, PortTarget } from "../plan/types.ts";
 
-/** A task that waits for its ports is scanned after this time, and then after each further quarter of its wait. */
+/** A task that waits for its ports is scanned after this time, and then less and less often. */
 const FIRST_SCAN_MS = 10;
 /** The longest interval while a port may open at any moment. */
 const SHORT_INTERVAL_MS = 1_000;
@@ -106,10 +106,15 @@ export class PortWatcher {
   #nextDelayMs({ target, startedAtMs, changedAtMs }: Watch, sockets: readonly ListeningSocket[]): number {
     const nowMs = this.#clock.bootMs();
     if (areAllOpen(target, sockets)) return INTERVAL_MS;
-    if (target.isAwaited)
-      return Math.min(SHORT_INTERVAL_MS, Math.max(FIRST_SCAN_MS, Math.round((nowMs - startedAtMs) / 4)));
+    if (target.isAwaited) return awaitedIntervalMs(nowMs - startedAtMs);
     return nowMs - changedAtMs < CLOSED_AFTER_MS ? SHORT_INTERVAL_MS : INTERVAL_MS;
   }
+}
+
+/** Held requests wait for this scan, so after the first moments it adds only 100 ms or a thirtieth to their wait. */
+function awaitedIntervalMs(waitedMs: number): number {
+  const intervalMs = Math.min(waitedMs / 4, Math.max(100, waitedMs / 30), SHORT_INTERVAL_MS);
+  return Math.max(FIRST_SCAN_MS, Math.round(intervalMs));
 }
 
 /** A watch starts over for other ports, once the health check passes, and for a container that was restarted. */

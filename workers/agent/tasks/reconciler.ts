@@ -5,7 +5,7 @@
 
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { TaskStatus, DataCheck } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
@@ -240,6 +240,7 @@ export class Reconciler {
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),
         checkAndRecordVolumeUse: (taskId) => this.#prepareTaskStart(taskId),
+        checkData: (taskId) => this.#checkData(taskId),
         withCgroup: (request) => this.#withCgroup(request),
         flushRunRecords: () => this.#context.runs.flush(),
         downloads: this.#downloads,
@@ -262,7 +263,7 @@ export class Reconciler {
   }
 
   async #prepareTaskStart(taskId: TaskId): Promise<void> {
-    const { assignments, checkAndRecordVolumeUse, sentFiles, fence } = this.#context;
+    const { assignments, checkAndRecordVolumeUse, sentFiles, dataWatch, runs, fence } = this.#context;
     const assignment = assignments.tasks.get(taskId);
     await checkAndRecordVolumeUse?.(assignment?.volumes ?? [], {
       stack: assignment?.stack,
@@ -271,8 +272,15 @@ export class Reconciler {
     await sentFiles?.putInPlace(assignment?.volumes ?? [], (volume, path) =>
       writeSentFiles(this.#context, volume, path),
     );
+    if (assignment?.watchesData && runs.all.get(taskId)?.status.attempt === 1) await dataWatch?.begin(assignment);
     // Create the task's cgroup again: a reboot deletes the cgroup, but not the container.
     if (assignment?.leaseMs !== undefined) await fence.registerTask(taskId);
+  }
+
+  /** A planned stop needs no check, and must not wait for one. */
+  #checkData(taskId: TaskId): Promise<DataCheck | undefined> | undefined {
+    const { assignments, dataWatch } = this.#context;
+    return assignments.tasks.get(taskId)?.desired === "running" ? dataWatch?.check(taskId) : undefined;
   }
 
   /** Records when the task last used its volumes. That time is only shown to users, so nothing waits for the write. */

@@ -9,7 +9,7 @@ import { matchesPortSpec, type PublishedPort } from "../../model/published-port.
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { deployedMode } from "../../model/scale.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/service-spec.ts";
-import { specHashes } from "../../model/spec-hash.ts";
+import { hasSameSpec } from "../../model/spec-hash.ts";
 import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import { hostFolderWarnings } from "../checks/check-host-folders.ts";
@@ -29,6 +29,7 @@ import { stopTasksOnFormerVolumes } from "../volumes/former-volumes.ts";
 import { versionRecord, withSourceOfImage } from "../versions.ts";
 import { addStep, type DeployContext, nameTakenError } from "./deployment.ts";
 import { byName } from "../../model/compare.ts";
+import { routeKey } from "../../model/ingress.ts";
 
 export function deployService(deploy: DeployContext, spec: ServiceSpec, stackServices: readonly ServiceSpec[]): void {
   const { state } = deploy;
@@ -83,6 +84,7 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
     ...newService(id, spec, context.nowMs),
     ...(needsVirtualAddress(spec) ? { address: deploy.allocateAddress() } : {}),
     ...portsOf(deploy, spec),
+    ...(takesOverRoutes(deploy.state, spec) && { takesOverRoutes: true }),
     ...(isJobMode(spec.mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
   });
   deploy.warnings.push(...hostFolderWarnings(deploy.state, spec));
@@ -97,6 +99,13 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
   ].join(", ");
   changeSet.addEvent(standardEvent("service.created", record, description));
   addStep(deploy, "create", "service", spec.name, description, "service.created");
+}
+
+function takesOverRoutes(state: State, { stack, ingress = [] }: ServiceSpec): boolean {
+  const keys = new Set(ingress.map(routeKey));
+  const hasRoute = (service: Service): boolean =>
+    service.stack === stack && (specOf(state, service).ingress ?? []).some((route) => keys.has(routeKey(route)));
+  return keys.size > 0 && state.service.values().some(hasRoute);
 }
 
 /** Returns the names of the existing services whose tasks the deployment replaces. */
@@ -139,7 +148,7 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
   const runsAgain = completionRetryOf(state, service) === "run_again" && !needsNewTasks(current, spec, context);
   const force = followsDependency || runsAgain || deploy.isForced === true;
   const imageDigest = nextImageDigest(current, spec, context, force);
-  const isNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
+  const isNewVersion = !hasSameSpec(current, spec, context.hash) || imageDigest !== current.imageDigest;
   if (!isNewVersion && modeChange === undefined && !force && service.stopped !== true) return false;
   const description = joinDifferences([
     ...describeDigestChange(current, { spec, imageDigest }),

@@ -10,7 +10,7 @@ import { withShortDigest, shortReference } from "../../model/image.ts";
 import { type IngressSpec, routeKey } from "../../model/ingress.ts";
 import type { Mount } from "../../model/mounts.ts";
 import type { AutoscaleSpec, ContainerSpec, PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
-import type { UpdateStrategy } from "../../model/update-policy.ts";
+import { type UpdateStrategy, chosenOrderOf, chosenFailureActionOf } from "../../model/update-policy.ts";
 
 /** The maximum number of differences that are listed. Further differences are only counted. */
 const MAX_LISTED = 8;
@@ -72,9 +72,19 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
 
 /** Returns the differences in a fixed order. Ignores `mode`: see `describeModeChange`. */
 export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): readonly string[] {
-  const { mode: _before, ...left } = before;
-  const { mode: _after, ...right } = after;
-  return differences("", left, right);
+  const areBothKnown = before.automatic !== undefined && after.automatic !== undefined;
+  const shown = ({ mode: _mode, automatic = [], ...spec }: ServiceSpec): object => {
+    const policies = { ...spec, automatic: areBothKnown ? automatic : [] };
+    const order = chosenOrderOf(policies) ?? "automatic";
+    const failureAction = chosenFailureActionOf(policies) ?? "automatic";
+    const rollbackOrder = policies.automatic.includes("rollbackOrder") ? "automatic" : spec.rollback.order;
+    return {
+      ...spec,
+      update: { ...spec.update, order, failureAction },
+      rollback: { ...spec.rollback, order: rollbackOrder },
+    };
+  };
+  return differences("", shown(before), shown(after));
 }
 
 /** Returns text like "replicas 2 → 3", or undefined if the modes are equal. */

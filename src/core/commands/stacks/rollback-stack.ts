@@ -10,12 +10,18 @@ import { isPausedByFailure } from "../../facts/rollouts.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
 import { isRunSkipped } from "../../model/scale.ts";
-import type { State } from "../../model/world.ts";
+import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
-import { applyRollback, checkNothingRemoved, restartDependents } from "../services.ts";
+import {
+  applyRollback,
+  checkNothingRemoved,
+  restartDependents,
+  addRollbackConfirmation,
+  alreadyBackNote,
+} from "../services.ts";
 import { rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";
@@ -32,7 +38,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
     const steps: DeployStepView[] = [];
     const warnings = [...editedFileWarnings(state, services)];
     const reverted: Service[] = [];
-    for (const service of deployed) {
+    for (const service of deployed.filter(({ isAutoRollback }) => isAutoRollback !== true)) {
       const target = rollbackTarget(state, service);
       if (target === undefined) {
         warnings.push(`${service.name} is not rolled back, because it has no previous version`);
@@ -59,6 +65,11 @@ export function rollbackStack(name: string): Command<DeployResult> {
         eventType: "service.rolled_back",
         replacesTasks: current.templateHash !== target.templateHash,
       });
+    }
+    for (const service of deployed.filter(({ isAutoRollback }) => isAutoRollback)) {
+      reverted.push(addRollbackConfirmation(state, changeSet, service));
+      const subject = { kind: "service", name: service.name } as const;
+      steps.push({ kind: "unchanged", subject, description: alreadyBackNote(service), replacesTasks: false });
     }
     if (steps.length === 0) throw nothingToRollBackError(name);
     restartDependents(state, changeSet, reverted, context);
@@ -123,11 +134,15 @@ function servicesOfStack(state: State, stack: string): readonly Service[] {
   return services;
 }
 
-/** Returns the services whose current version was created by the stack's last deployment. */
+/** Returns the services that the stack's last deployment has changed, unless a user has undone that. */
 function servicesOfLastDeployment(state: State, stack: string): readonly Service[] {
   const services = servicesOfStack(state, stack);
   const deployedAtMs = Math.max(...services.map(({ id }) => versionsOf(state, id).at(-1)?.createdAtMs ?? 0));
-  return services.filter((service) => currentVersion(state, service).createdAtMs === deployedAtMs);
+  return services.filter(
+    ({ id, version, previousVersion = 0, isAutoRollback }) =>
+      state.serviceVersion.get(versionKey(id, isAutoRollback ? previousVersion : version))?.createdAtMs ===
+      deployedAtMs,
+  );
 }
 
 function nothingToRollBackError(stack: string): DavitError {

@@ -10,10 +10,11 @@ import type { PlanBuilder } from "../plan-builder.ts";
 import { isReadyToStart, mayBePrepared, mayBeRunning } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 import { reasonToWait } from "../slots.ts";
-import { needsStopFirst } from "../../facts/stop-first.ts";
 import { outdatedSlotsOfCurrentSite } from "./by-site.ts";
 import { resizableTask, resizeInPlace } from "./resize.ts";
 import type { SlotProgress } from "./task-sets.ts";
+import { orderOf } from "./order.ts";
+import type { NodeId } from "../../model/ids.ts";
 
 /**
  * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If
@@ -37,14 +38,14 @@ export function planBatch(
   let remainingPreparations = policy.parallelism === 0 ? pendingCount : policy.parallelism - preparing.length;
   for (const slot of unhealthyFirst(outdated)) {
     if (budget.isExhausted && remainingPreparations <= 0) break;
-    const action = nextAction(builder.view, snapshot, slot, policy);
+    const action = nextAction(builder.view, snapshot, slot);
     if (action.kind === "prepare") {
       if (remainingPreparations <= 0) break;
       prepareReplacement(builder, snapshot, slot, action);
       remainingPreparations -= 1;
     } else if (!budget.tryConsume(action.kind === "stop-first" && hasHealthyTask(slot))) remainingPreparations -= 1;
     else if (action.kind === "resize") resizeInPlace(builder, snapshot, action.task);
-    else replaceTask(builder, snapshot, slot, action.kind);
+    else replaceTask(builder, snapshot, slot, action);
   }
   return budget.hasStartedUpdate;
 }
@@ -128,13 +129,15 @@ function unhealthyFirst(slots: readonly Slot[]): readonly Slot[] {
   return [...slots.filter((slot) => !hasHealthyTask(slot)), ...slots.filter(hasHealthyTask)];
 }
 
+type Replacement = { readonly kind: "start-first" | "stop-first" | "wait"; readonly nodeId?: NodeId };
+
 /** The next action for a slot with an outdated task. */
 type SlotAction =
-  | { readonly kind: "start-first" | "stop-first" | "wait" }
+  | Replacement
   | { readonly kind: "prepare"; readonly allocation: Allocation; readonly oldTask: EvaluatedTask }
   | { readonly kind: "resize"; readonly task: EvaluatedTask };
 
-function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, policy: UpdatePolicy): SlotAction {
+function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot): SlotAction {
   const { service, version } = snapshot;
   const taskToResize = resizableTask(view, snapshot, slot);
   if (taskToResize !== undefined) return { kind: "resize", task: taskToResize };
@@ -142,8 +145,8 @@ function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, po
   if (oldTask?.record.nodeId === undefined) return { kind: "stop-first" };
   const { template } = version.spec;
   const target = { slot: slot.slot, boundNodeId: slot.boundNodeId };
-  const mayOverlap = policy.order === "start-first" && !needsStopFirst(template);
-  if (mayOverlap && view.wouldFit(service, version.version, target)) return { kind: "start-first" };
+  const order = orderOf(view, snapshot, slot, oldTask);
+  if (order.kind === "start-first") return order;
   const allocation = view.simulatePlacement(service, version.version, { ...target, replacedTask: oldTask });
   if (allocation === undefined) return { kind: "wait" };
   return mayBePrepared(view, template, allocation, oldTask)
@@ -173,13 +176,15 @@ function replaceTask(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   slot: Slot,
-  order: "start-first" | "stop-first" | "wait",
+  { kind: order, nodeId }: Replacement,
 ): void {
   const { service, version } = snapshot;
   const { view } = builder;
   const oldTask = taskToReplace(slot) ?? slot.ended.at(-1);
   if (oldTask === undefined) return;
+  if (nodeId !== undefined) view.freeMemory.expectTask(service.id, nodeId);
   builder.createTask(snapshot, {
+    ...(nodeId && { targetNode: nodeId }),
     slot: slot.slot,
     version: service.version,
     reason: updateReason(service.version, oldTask),

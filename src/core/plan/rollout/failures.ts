@@ -2,18 +2,19 @@
 // pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
 // between batches do not count towards the progress deadline. Pure.
 
-import { changedVolumeWarnings } from "../../facts/changed-volumes.ts";
+import { rollbackWarnings } from "../../facts/rollback-warnings.ts";
 import { progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
 import { closedPortReason } from "../../facts/served-ports.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import { renderGrants } from "../../model/grants.ts";
 import type { TaskId } from "../../model/ids.ts";
 import type { PauseCause, Rollout, RolloutState } from "../../model/rollout.ts";
-import type { UpdatePolicy } from "../../model/update-policy.ts";
+import { type UpdatePolicy, chosenFailureActionOf } from "../../model/update-policy.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isReadyToStart } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
+import { defaultFailureResponse, type FailureResponse } from "./after-failure.ts";
 
 /**
  * The states in which a rollout can fail. "trial" is the phase in which canary or blue-green tasks run beside the old
@@ -28,7 +29,7 @@ const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
 ]);
 
 /**
- * Records new task failures, and fails the rollout if there are too many. Returns true if it added a step to the plan.
+ * Records new task failures, and fails the rollout if there are too many. Returns true if it must not advance now.
  */
 export function handleTaskFailures(
   builder: PlanBuilder,
@@ -129,9 +130,9 @@ function failRollout(
 ): void {
   const { service } = snapshot;
   const { nowMs } = builder.view;
-  const shouldRollBack = policy.failureAction === "rollback" && !service.isRollback;
-  const rollbackVersion = shouldRollBack ? builder.view.fallbackVersion(service, rollout) : undefined;
-  if (rollbackVersion === undefined) {
+  const response = failureResponse(builder, snapshot, rollout);
+  if (response.kind === "pause") {
+    if (response.mayChange === true && !isProgressDeadlineExceeded(builder.view, rollout, policy)) return;
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
     const pauseInfo = { previousState: rollout.state, atMs: nowMs, isManual: false, ...(cause && { cause }) };
     // Mark all earlier resume requests as handled, so that they do not end this pause.
@@ -139,23 +140,41 @@ function failRollout(
       promotions: rollout.handledRequests?.promotions ?? 0,
       resumes: service.rolloutRequest?.resumes ?? 0,
     };
-    const note = shouldRollBack ? blockedRollbackNote(builder, snapshot, rollout) : "";
     builder.saveRollout(
-      { ...rollout, state, paused: pauseInfo, handledRequests, message: `paused: ${reason}${note}` },
+      {
+        ...rollout,
+        ...(response.isDataNewer && { isDataNewer: true }),
+        state,
+        paused: pauseInfo,
+        handledRequests,
+        message: `paused: ${reason}${response.note}`,
+      },
       reason,
     );
   } else {
-    const volumeWarnings = changedVolumeWarnings(snapshot.version.spec, rollbackVersion.spec);
-    const rollbackReason = [`version ${rollout.toVersion} failed: ${reason}`, ...volumeWarnings].join("; ");
+    const warnings = rollbackWarnings(snapshot.version.spec, response.version.spec);
+    const rollbackReason = [`version ${rollout.toVersion} failed: ${reason}`, ...warnings].join("; ");
     builder.steps.push({
       kind: "rollback",
       service,
-      toVersion: rollbackVersion.version,
+      toVersion: response.version.version,
       atMs: nowMs,
       reason: rollbackReason,
     });
+    for (const task of response.writers) builder.stopAtOnce(task, `version ${rollout.toVersion} failed`);
   }
   if (!service.isRollback) removeUnplacedTasks(builder, snapshot, rollout);
+}
+
+function failureResponse(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): FailureResponse {
+  const { service } = snapshot;
+  const action = chosenFailureActionOf(snapshot.version.spec);
+  if (service.isRollback || (action ?? "rollback") !== "rollback") return { kind: "pause", note: "" };
+  const version = builder.view.fallbackVersion(service, rollout);
+  if (version === undefined) return { kind: "pause", note: blockedRollbackNote(builder, snapshot, rollout) };
+  return action === "rollback"
+    ? { kind: "rollback", version, writers: [] }
+    : defaultFailureResponse(builder.view, snapshot, rollout, version);
 }
 
 /** Removes tasks of the failed version that still wait for a node. */

@@ -2,7 +2,7 @@
 // which new tasks run alongside the old ones; rollbacks and forced restarts skip the trial. `service.rolloutRequest`
 // holds the user's requests, and `rollout.handledRequests` counts the requests that were already handled. Pure.
 
-import { runsBothVersions, isPaused, isPausedByFailure, phaseOf } from "../../facts/rollouts.ts";
+import { runsBothVersions, isPaused, isPausedByFailure, phaseOf, isInProgress } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
@@ -28,7 +28,19 @@ export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout 
     message: service.changeReason,
     failedTaskIds: [],
     ...(fromVersion === undefined ? {} : { fromVersion }),
+    ...(runsHealthily(snapshot, fromVersion) && { wasHealthy: true }),
+    ...(rollout?.isDataNewer && isInProgress(rollout) && !service.isRollback && { isDataNewer: true }),
   };
+}
+
+function runsHealthily({ service, tasks, versionOf }: ServiceSnapshot, version = service.version): boolean {
+  const active = tasks.filter(({ isActive }) => isActive);
+  const hash = versionOf(version)?.templateHash;
+  return (
+    version !== service.version &&
+    active.length > 0 &&
+    active.every(({ isHealthy, record }) => isHealthy && versionOf(record.specVersion)?.templateHash === hash)
+  );
 }
 
 function previousVersionOf({ service, rollout }: ServiceSnapshot): number | undefined {

@@ -31,16 +31,21 @@ export async function ignoreMissingFile<Result>(operation: Promise<Result>): Pro
   }
 }
 
-/** Yields everything below `root`, sorted by name, each folder before its content. */
-export function walk(root: string): AsyncGenerator<WalkedEntry> {
-  return walkFolder(Buffer.from(`${root}/`), "", 0);
+/** Yields everything below `root`, sorted by name, each folder before its content. `enters` selects the folders. */
+export function walk(root: string, enters: (folder: WalkedEntry) => boolean = () => true): AsyncGenerator<WalkedEntry> {
+  return walkFolder(Buffer.from(`${root}/`), "", 0, enters);
 }
 
 /**
  * Reads a folder through its file descriptor. A program may replace a folder with a link at any time, and a whole path
  * would then lead out of the volume.
  */
-async function* walkFolder(location: Buffer, folder: string, latestParentCtimeMs: number): AsyncGenerator<WalkedEntry> {
+async function* walkFolder(
+  location: Buffer,
+  folder: string,
+  latestParentCtimeMs: number,
+  enters: (folder: WalkedEntry) => boolean,
+): AsyncGenerator<WalkedEntry> {
   if (folder.length > MAX_PATH_BYTES) throw new Error(`a path has more than ${MAX_PATH_BYTES} bytes`);
   await using handle = await ignoreMissingFile(open(location, FOLDER_FLAGS));
   if (handle === undefined) return;
@@ -50,8 +55,9 @@ async function* walkFolder(location: Buffer, folder: string, latestParentCtimeMs
     const stats = await ignoreMissingFile(lstat(fullPath(opened, name)));
     if (stats === undefined) continue;
     const path = folder + name;
-    yield { path, location: fullPath(opened, name), stats, latestParentCtimeMs };
-    if (stats.isDirectory())
-      yield* walkFolder(fullPath(opened, name), `${path}/`, Math.max(latestParentCtimeMs, stats.ctimeMs));
+    const entry = { path, location: fullPath(opened, name), stats, latestParentCtimeMs };
+    yield entry;
+    if (stats.isDirectory() && enters(entry))
+      yield* walkFolder(fullPath(opened, name), `${path}/`, Math.max(latestParentCtimeMs, stats.ctimeMs), enters);
   }
 }

@@ -1,0 +1,84 @@
+// Decides what follows a failed update if the Compose file has no `failure_action`. The service returns to the version
+// that worked, unless that could harm data: an older program may not understand what a newer one has written. Pure.
+
+import { localDataOf } from "../../facts/task-data.ts";
+import { failedAttempts } from "../../facts/tasks.ts";
+import { deepEqual } from "../../model/canonical.ts";
+import type { ServiceVersion } from "../../model/records.ts";
+import type { Rollout } from "../../model/rollout.ts";
+import type { ClusterView } from "../cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot } from "../service-snapshot.ts";
+
+export type FailureResponse =
+  /** `writers` must stop at once, because their next attempt could change the data. */
+  | { readonly kind: "rollback"; readonly version: ServiceVersion; readonly writers: readonly EvaluatedTask[] }
+  /** `note` is added to the rollout's message. With `mayChange`, the end of a running attempt decides. */
+  | { readonly kind: "pause"; readonly note: string; readonly isDataNewer?: true; readonly mayChange?: boolean };
+
+/** `version` is the one to which the service can return. */
+export function defaultFailureResponse(
+  view: ClusterView,
+  snapshot: ServiceSnapshot,
+  rollout: Rollout,
+  version: ServiceVersion,
+): FailureResponse {
+  const isPrevious = version.version === rollout.fromVersion;
+  const hasWorked = version.stable || (isPrevious && rollout.wasHealthy === true);
+  if (!hasWorked || view.mustComplete(snapshot.service)) return { kind: "pause", note: "" };
+  const pause = (reason: string, mayChange = false): FailureResponse => ({
+    kind: "pause",
+    note: `; davit did not go back to version ${version.version}, because ${reason}`,
+    isDataNewer: true,
+    mayChange,
+  });
+  const withData = snapshot.tasks.filter((task) => mayHaveRun(task) && hasData(view, task));
+  const writers = withData.filter(({ record }) => record.specVersion === rollout.toVersion);
+  const starting = writers.filter(({ isActive, isHealthy, status }) => isActive && !isHealthy && isUp(status?.state));
+  if (starting.length > 0)
+    return pause(
+      "the new task still runs, and may be converting its data",
+      starting.every(({ status }) => failedAttempts(status) > 0),
+    );
+  const suspects = (
+    isPrevious ? writers : withData.filter(({ record }) => record.specVersion > version.version)
+  ).filter(({ record }) => !hasSameCodeAndData(snapshot.versionOf(record.specVersion), version));
+  const changedPath = suspects.map(({ status }) => status?.dataCheck?.changedPath).find((path) => path !== undefined);
+  if (changedPath !== undefined)
+    return pause(`${changedPath} has changed since the new image started, and the old one might damage it`);
+  if (
+    (rollout.isDataNewer && !isPrevious) ||
+    suspects.some(({ status }) => status?.dataCheck === undefined || isUp(status.state))
+  )
+    return pause("the new image may have changed the data, and the old one might damage it");
+  return { kind: "rollback", version, writers: writers.filter(({ isActive, isHealthy }) => isActive && !isHealthy) };
+}
+
+function isUp(state: string | undefined): boolean {
+  return state === "starting" || state === "running";
+}
+
+/** An attempt that could not get its image or create its container has touched nothing. */
+function mayHaveRun({ status }: EvaluatedTask): boolean {
+  if (status === undefined) return false;
+  const { state, startedAtMs, exitCode, dataCheck, failureCause } = status;
+  const hasExited = failureCause === "exit" || failureCause === "health_check" || failureCause === "external_stop";
+  return isUp(state) || hasExited || (startedAtMs ?? exitCode ?? dataCheck) !== undefined;
+}
+
+function hasData(view: ClusterView, { template, record, status }: EvaluatedTask): boolean {
+  const imagePaths = Object.keys(status?.imageVolumes ?? record.imageVolumes ?? {});
+  return localDataOf(template?.container ?? { mounts: [] }, imagePaths).some(
+    ({ kind, source }) =>
+      kind !== "volume" || !view.isConfiguration(source) || status?.dataCheck?.changedPath !== undefined,
+  );
+}
+
+/** The code of a function or a program is in a mounted folder. With other volumes, new writes would stay behind. */
+function hasSameCodeAndData(version: ServiceVersion | undefined, other: ServiceVersion): boolean {
+  const partsOf = ({ imageDigest = "", spec }: ServiceVersion): unknown => {
+    const { container } = spec.template;
+    const folders = container.mounts.filter(({ kind }) => kind === "folder");
+    return [container.image, imageDigest, folders, localDataOf(container)];
+  };
+  return version !== undefined && deepEqual(partsOf(version), partsOf(other));
+}
