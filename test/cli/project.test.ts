@@ -464,7 +464,9 @@ describe("habits from Docker Compose", () => {
   });
 
   test("when deploying several services fails, the CLI suggests `stack rollback`, which never returns to a failed version", async () => {
-    const { davit, backend, versions } = await project();
+    const { davit, backend, versions } = await project(
+      "services: { web: { image: 'web:${WEB:-v1}', deploy: { update_config: { failure_action: pause } } }, db: { image: 'db:${DB:-v1}' } }",
+    );
     backend.run(20_000);
     backend.model.broken.add("web:bad");
     expect(await davit("deploy", { env: { WEB: "bad", DB: "v2" } })).toMatchObject({

@@ -219,7 +219,7 @@ describe("services", () => {
 });
 
 describe("stacks", () => {
-  test("docker stack deploy gives the same specification as the same Compose file", async () => {
+  test("docker stack deploy gives the same specification as the same Compose file, with Swarm's defaults", async () => {
     const { docker, client } = await serveDocker();
     await deployStack(docker, "shop");
     const { spec } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
@@ -245,7 +245,7 @@ describe("stacks", () => {
     const { mounts, ...container } = spec.template.container;
     const volumes = mounts.filter(({ kind }) => kind === "volume");
     const template = { ...spec.template, container: { ...container, mounts: volumes } };
-    expect({ ...spec, name: "shop_x", template }).toEqual(expected);
+    expect({ ...spec, name: "shop_x", template }).toEqual({ ...expected, automatic: undefined });
     expect(mounts.map(({ target }) => target)).toEqual(["/data", "/run/secrets/key", "/site.conf"]);
     expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data", stack: "shop", external: false }]);
   });

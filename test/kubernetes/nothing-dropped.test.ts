@@ -18,8 +18,8 @@ const REPEATED: ReadonlySet<string> = new Set([
   "services.template.container.mounts.perReplica",
 ]);
 
-/** Fields that request what Kubernetes does anyway: it never moves a running pod to rebalance nodes. */
-const KUBERNETES_DEFAULTS: ReadonlySet<string> = new Set(["services.rebalance"]);
+/** Fields that ask nothing of Kubernetes: it never moves a pod to rebalance nodes, and `automatic` lists absent keys. */
+const KUBERNETES_DEFAULTS: ReadonlySet<string> = new Set(["services.rebalance", "services.automatic"]);
 
 /** These refer to secret values and edits of files, and are meaningful only in the davit cluster that stores those. */
 const CLUSTER_REFERENCES: ReadonlySet<string> = new Set([

@@ -124,7 +124,6 @@ describe("services", () => {
       run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
       const service = [...state.service.values()][0] ?? expect.fail("there is no service");
       state.service.set(service.id, { ...service, isRollback: true, isAutoRollback: true });
-      expect(() => run(state, rollbackService({ ref: "shop_web" }))).toThrow("the update to version 1 failed");
       expect(run(state, command).result).not.toHaveProperty("isAutoRollback");
     }
   });

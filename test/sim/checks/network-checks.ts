@@ -82,7 +82,10 @@ export class NetworkChecks extends BaseObserver {
         const rule = [...host.rules.table.values()].find(({ taskId }) => taskId === id);
         this.#findings.check(
           "S15 rules on the hosts",
-          rule?.standing !== "in",
+          // The last task keeps the clients that the ingress cannot hold.
+          change.record.isLastServing
+            ? !host.rules.proxied.includes(change.record.address ?? "")
+            : rule?.standing !== "in",
           () => `a task of ${rule?.name} is stopped, and ${host.name} still routes to it`,
         );
       }

@@ -41,12 +41,14 @@ export function isInOtherSite(state: State, id: NodeId, task: Task): boolean {
 export function isOutOfAllRoutes(coordinating: RunningCoordinator | undefined, state: State, task: Task): boolean {
   const { deregistration } = task;
   if (deregistration === undefined) return false;
-  const progress = coordinating?.coordinator.worldOf(state).appliedGenerations;
+  const { appliedGenerations: progress, presence, connecting } = coordinating?.coordinator.worldOf(state) ?? {};
   return [...state.node.values()].every(
     ({ id }) =>
       isNodeGone(coordinating, state, id) ||
       isEdgeNodeOffline(coordinating, state, id) ||
       isInOtherSite(state, id, task) ||
+      // Held requests do not wait for a silent node.
+      (task.beginsGap === true && presence?.get(id) === "silent" && connecting?.has(id) !== true) ||
       (progress?.get(id)?.routesApplied ?? 0) >= deregistration.routesGeneration,
   );
 }

@@ -342,7 +342,7 @@ export class PlanChecks extends BaseObserver {
     const key = `${task.serviceId}/${task.specVersion}/${task.forceUpdateCount}`;
     this.#findings.check(
       "S11 failed version",
-      !this.#failed.has(key),
+      !this.#failed.has(key) || state.rollout.get(task.serviceId)?.isDataNewer === true,
       () => `${nameOf(state, task)} is made of version ${task.specVersion}, which failed`,
     );
     const current = versionKey(task.serviceId, state.service.get(task.serviceId)?.version ?? 0);

@@ -5,6 +5,7 @@ import type { EndpointState } from "../../../src/core/model/routes.ts";
 import type { NetworkController } from "../../../src/ports/node-network.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
+import { proxyConfig } from "../../../workers/agent/network/ingress/proxy-config.ts";
 
 /** A real kernel needs about this long for a small rule change. */
 const APPLY_MS = 15;
@@ -19,6 +20,8 @@ export type Rule = {
 export class MachineRules {
   /** The rules, by endpoint address. */
   table: ReadonlyMap<string, Rule> = new Map();
+  /** The addresses to which the ingress sends requests. */
+  proxied: readonly string[] = [];
   /** The fraction of changes that fail. */
   trouble = 0;
   /** Whether another program has a port of the ingress. */
@@ -50,7 +53,9 @@ export class MachineRules {
       get fatalError() {
         return failure();
       },
-      apply: async () => {},
+      apply: async (view) => {
+        this.proxied = proxyConfig(view).routes.flatMap(({ servers }) => servers.map(({ address }) => address));
+      },
       remove: async () => {},
     };
   }
@@ -75,6 +80,7 @@ export class MachineRules {
   }
 
   powerLost(): void {
+    this.proxied = [];
     this.table = new Map();
   }
 }
