@@ -27,6 +27,7 @@ import { measureTakeover } from "./takeover.ts";
 import { measureVolumes } from "./volumes.ts";
 import { measureWaking } from "./waking.ts";
 import type { Row } from "./statistics.ts";
+import { measureUpdates } from "./updates.ts";
 
 const NODES = 3;
 
@@ -48,6 +49,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   routes: inCluster(measureRoutes),
   ingress: inCluster(measureIngress, 1),
   waking: inCluster(measureWaking),
+  updates: inCluster(measureUpdates),
   light: inCluster(measureLightWaking),
   scaling: inCluster(measureScaling),
   functions: inCluster(measureFunctions),

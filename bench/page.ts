@@ -29,7 +29,7 @@ export const SECTIONS: readonly Section[] = [
   },
   {
     title: "Network",
-    benchmarks: ["ingress", "packets", "routes", "names", "waking"],
+    benchmarks: ["ingress", "packets", "routes", "names", "waking", "updates"],
     method: `For the ingress, wrk keeps 32 HTTPS connections to a small function, and the proxies take turns on one host. For
 service addresses and the published port, client and server share one core.`,
   },

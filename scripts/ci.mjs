@@ -12,7 +12,7 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 const SUITES = [
   ["run", "check", "--", "tools"],
   ["test"],
-  ["run", "test:release", "--", "seeds", "tutorial", "takeover-upgrade", "quick-apps"],
+  ["run", "test:release", "--", "seeds", "tutorial", "takeover-upgrade", "plain-updates", "quick-apps"],
 ];
 /** Characters of a suite's end that are looked at. */
 const TAIL = 32_768;

@@ -75,7 +75,11 @@ test("updates that lose a served port are rolled back with every strategy, and a
 test("a route to a wrong port, or to a task that has stopped listening, is one error until it is mended", async () => {
   const stack = new LabStack(cluster, "closed");
   const stops = { ...routed("stops"), command: ["sh", "-c", "timeout 10 httpd -f -p 8080; sleep 9999"] };
-  await stack.mustDeploy({ stops, wrong: { ...routed("wrong", 3000), healthcheck } });
+  const { exitCode, stderr } = await stack.deploy({ stops, wrong: { ...routed("wrong", 3000), healthcheck } }, [
+    "--timeout",
+    "40s",
+  ]);
+  expect([exitCode === 0, stderr]).toEqual([false, expect.stringMatching(/timed out.*wrong.test: .*port 3000/)]);
   await waitUntil("both routes are problems", 60_000, async () => (await problemsOf(stack)).length === 2);
   expect(await problemsOf(stack)).toEqual([
     "error: does not answer at stops.test/",

@@ -3,6 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { seedBlocks, violationsOf } from "../seeds.ts";
+import { runSeed } from "../run-seed.ts";
 
 describe("a simulated cluster under random faults", () => {
   test.each(seedBlocks(1, 12))(
@@ -11,4 +12,8 @@ describe("a simulated cluster under random faults", () => {
       expect(violationsOf(first, last)).toEqual([]);
     },
   );
+});
+
+test.each([1, 2, 3, 4])("services that leave their updates to davit keep every invariant (seed %i)", (seed) => {
+  expect(runSeed({ seed, nodes: 3, services: "plain file" }).violation).toBeUndefined();
 });

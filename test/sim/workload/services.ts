@@ -2,7 +2,7 @@
 // or hang.
 
 import type { StackSpec, ServiceMode, ServiceSpec, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
+import { type UpdatePolicy, DEFAULT_UPDATE_POLICY } from "../../../src/core/model/update-policy.ts";
 import { stackOf } from "../../fakes/stacks.ts";
 import { template } from "../../fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";
@@ -20,7 +20,7 @@ const GOOD_BEHAVIOURS: readonly ImageBehaviour[] = ["good", "good", "slow", "stu
 const ALL_BEHAVIOURS: readonly ImageBehaviour[] = [...GOOD_BEHAVIOURS, "good", "good", "exits", "sick", "missing"];
 
 /** A run can give all its services one of these traits, of which each is rare otherwise. */
-export const SERVICE_TRAITS = ["lease", "volume", "trial", "many replicas", "rollback"] as const;
+export const SERVICE_TRAITS = ["lease", "volume", "trial", "many replicas", "rollback", "plain file"] as const;
 export type ServiceTrait = (typeof SERVICE_TRAITS)[number];
 
 /** Whether the program in an image works, according to the image name. */
@@ -42,7 +42,7 @@ export class ServiceGenerator {
     this.#trait = trait;
     this.#simulation = simulation;
     this.#chance = simulation.chance.fork("services");
-    this.#areBadImagesMade = trait === undefined ? areBadImagesMade : trait === "rollback";
+    this.#areBadImagesMade = trait === undefined ? areBadImagesMade : trait === "rollback" || trait === "plain file";
   }
 
   /** Registers a new image and returns its name, which encodes how its program behaves. */
@@ -142,6 +142,17 @@ export class ServiceGenerator {
       case "volume": {
         const { mounts } = template({ volume: `${spec.name}_data` }).container;
         return { ...plain, template: { ...plain.template, container: { ...container, stopGraceMs, mounts } } };
+      }
+      case "plain file": {
+        const { mounts } = template(chance.happens(0.5) ? { volume: `${spec.name}_data` } : {}).container;
+        return {
+          ...plain,
+          template: { ...plain.template, container: { ...container, stopGraceMs, mounts } },
+          update: DEFAULT_UPDATE_POLICY,
+          rollback: DEFAULT_UPDATE_POLICY,
+          automatic: ["order", "failureAction", "rollbackOrder"],
+          ingress: [{ host: `${spec.name.replace("_", "-")}.test`, path: "/", port: 80, tls: "off" }],
+        };
       }
       case "trial":
         return { ...plain, update: { ...update, strategy: randomStrategy(chance) } };
