@@ -247,7 +247,7 @@ describe("service failures", () => {
     await shop.remove();
   });
 
-  test("when new tasks never become healthy, the update pauses and shows the health probe's response, and the remaining old task keeps running", async () => {
+  test("when new tasks never become healthy, the update goes back and shows the health probe's response, and both old tasks keep running", async () => {
     const shop = stack("sick");
     const web = (tag: string) => ({
       image: shop.image(tag),
@@ -260,8 +260,8 @@ describe("service failures", () => {
     expect(result.stderr).toMatch(/500/);
     expect((await shop.containers("web")).size).toBe(3);
     const detail = await cluster.coordinator.get<ServiceDetailView>("/v1/services/sick_web");
-    expect(detail.updateStatus?.state).toBe("paused");
-    expect(detail.healthy).toBe(1);
+    expect(detail.updateStatus?.state).toBe("rollback_completed");
+    expect(detail.healthy).toBe(2);
     await shop.remove();
   });
 

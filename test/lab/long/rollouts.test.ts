@@ -152,7 +152,13 @@ describe("failures during a rollout", () => {
   });
 
   test("a rollout completes with failures within max_failure_ratio, even if the coordinator is killed, and one more failure pauses it", async () => {
-    const update_config = { order: "start-first", parallelism: 2, monitor: "2s", max_failure_ratio: 0.3 };
+    const update_config = {
+      order: "start-first",
+      parallelism: 2,
+      monitor: "2s",
+      max_failure_ratio: 0.3,
+      failure_action: "pause",
+    };
     const shop = new RolloutStack("few", { deploy: { replicas: 4, update_config } });
     await shop.mustDeploy(shop.service("v1"));
     expect((await shop.deploy(failing(shop, "v2", 1), ["--detach"])).exitCode).toBe(0);

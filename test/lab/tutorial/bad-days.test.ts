@@ -266,7 +266,7 @@ test("bare hosts and a new laptop get the shop back from its folder, the recover
 
 test("a rollback ends an update whose image crashes", async () => {
   writeComposeFile({ version: "bad" });
-  expect((await laptop.davit(["deploy"], { cwd: folder() })).stderr).toContain("paused");
+  expect((await laptop.davit(["deploy"], { cwd: folder() })).stderr).toContain("rolled back");
   expect(await follow("badVersion")).toContain("bad: exits at once");
   await expectShop(1200);
 });
