@@ -253,6 +253,8 @@ function haltedUpdateHint({ state }: World, service: Service): string {
   const hasWorked = state.serviceVersion.get(versionKey(service.id, service.version))?.stable === true;
   if (hasWorked && !service.isRollback && state.rollout.get(service.id)?.fromVersion === service.version)
     return `repeat the restart: davit service restart ${service.name}`;
+  if (state.rollout.get(service.id)?.isDataNewer === true)
+    return `roll back, if the old version can use the files or you restore them, because the new one may have changed the data: ${rollbackCommandFor(state, service)}`;
   return service.isRollback
     ? `continue the rollback: davit rollout resume ${service.name}`
     : `roll back: ${rollbackCommandFor(state, service)}`;

@@ -3,19 +3,20 @@
 
 import type { DeployStepView, UpdateOrderView } from "../contract/stacks.ts";
 import type { Command } from "../core/commands/command.ts";
-import type { Service, Task } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import { chosenOrderOf } from "../core/model/update-policy.ts";
 import { applyChanges, copyState, type World } from "../core/model/world.ts";
 import { ClusterView } from "../core/plan/cluster-view.ts";
 import { orderOf } from "../core/plan/rollout/order.ts";
-import { slotOf } from "../core/plan/service-snapshot.ts";
+import { slotOf, type ServiceSnapshot } from "../core/plan/service-snapshot.ts";
 import { byName } from "../core/model/compare.ts";
+import { formatRoundedDuration } from "../core/facts/rollouts.ts";
 
-export function withUpdateOrders<Result extends { readonly steps: readonly DeployStepView[] }>(
-  world: World,
-  command: Command<Result>,
-): Command<Result> {
+const KILLED_EXIT_CODE = 137;
+
+export function withUpdateOrders<
+  Result extends { readonly steps: readonly DeployStepView[]; readonly warnings: readonly string[] },
+>(world: World, command: Command<Result>): Command<Result> {
   return (before, context) => {
     const outcome = command(before, context);
     const updates = outcome.result.steps.filter(
@@ -27,23 +28,25 @@ export function withUpdateOrders<Result extends { readonly steps: readonly Deplo
     const view = new ClusterView({ ...world, state }, context.nowMs);
     const tasks = Map.groupBy(state.task.values(), ({ serviceId }) => serviceId);
     const stepsByName = new Map(updates.map((step) => [step.subject.name, step]));
-    const orders = new Map(
-      [...state.service.values()]
-        .filter(({ name }) => stepsByName.has(name))
-        .sort(byName)
-        .map((service) => [stepsByName.get(service.name), firstOrderOf(view, service, tasks.get(service.id) ?? [])]),
-    );
+    const orders = new Map<DeployStepView | undefined, UpdateOrderView | undefined>();
+    const warnings = [...outcome.result.warnings];
+    for (const service of [...state.service.values()].filter(({ name }) => stepsByName.has(name)).sort(byName)) {
+      const snapshot = view.snapshotOf(service, tasks.get(service.id) ?? []);
+      const order = firstOrderOf(view, snapshot);
+      orders.set(stepsByName.get(service.name), order);
+      if (order?.holdsRequests === true) warnings.push(...slowStopWarnings(snapshot));
+    }
     const steps = outcome.result.steps.map((step) => {
       const order = orders.get(step);
       return order === undefined ? step : { ...step, order };
     });
-    return { ...outcome, result: { ...outcome.result, steps } };
+    return { ...outcome, result: { ...outcome.result, steps, warnings } };
   };
 }
 
 /** Returns undefined if the order does not matter, because no task works or both versions run side by side. */
-function firstOrderOf(view: ClusterView, service: Service, records: readonly Task[]): UpdateOrderView | undefined {
-  const snapshot = view.snapshotOf(service, records);
+function firstOrderOf(view: ClusterView, snapshot: ServiceSnapshot): UpdateOrderView | undefined {
+  const { service } = snapshot;
   const { spec } = snapshot.version;
   const serving = snapshot.tasks.filter(({ isActive, isHealthy, isCurrent }) => isActive && isHealthy && !isCurrent);
   const [task] = serving;
@@ -57,4 +60,16 @@ function firstOrderOf(view: ClusterView, service: Service, records: readonly Tas
     overrulesFile: (chosenOrderOf(spec, service.isRollback) ?? kind) !== kind,
     holdsRequests: kind === "stop-first" && serving.length === 1 && (spec.ingress ?? []).length > 0,
   };
+}
+
+/** A container's first process ignores SIGTERM unless it has a handler, and plain Node.js and Python programs have none. */
+function slowStopWarnings({ service, version, tasks }: ServiceSnapshot): readonly string[] {
+  const { stopGraceMs, init } = version.spec.template.container;
+  const [last] = tasks
+    .filter(({ record }) => record.beginsGap)
+    .sort((a, b) => b.record.createdAtMs - a.record.createdAtMs);
+  if (last?.status?.exitCode !== KILLED_EXIT_CODE || init === true || stopGraceMs <= 1_000) return [];
+  return [
+    `${service.name} ignored its last stop signal, so requests waited ${formatRoundedDuration(stopGraceMs)} longer. Add init: true, or let the program exit on SIGTERM`,
+  ];
 }

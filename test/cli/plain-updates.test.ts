@@ -11,6 +11,8 @@ import { buildServiceSection } from "../../src/core/routes/service-routes.ts";
 import { localProject } from "./local-project.ts";
 import { RoutePropagation } from "../../src/api/route-propagation.ts";
 import { progressView } from "../../src/api/progress.ts";
+import { buildIngressSection } from "../../src/core/routes/ingress-routes.ts";
+import { proxyConfig } from "../../workers/agent/network/ingress/proxy-config.ts";
 
 const ROUTE = { "x-davit": { ingress: [{ host: "shop.test", port: 80 }] } };
 const DATA = { ...ROUTE, volumes: ["data:/data"] };
@@ -71,7 +73,7 @@ describe("the order", () => {
       { ports: ["8080:80"], volumes: ["/srv/www:/www:ro", "/etc/localtime:/etc/localtime"] },
     ],
     ["starts first: that is its order", updateConfig({ order: "start-first" })],
-    ["stops first: it serves no known port", { ports: ["53:53/udp"] }],
+    ["stops first: it listens on no routed, published or exposed port", { ports: ["53:53/udp"] }],
     ["stops first: it has a port on its host", { ports: [{ target: 80, published: "81-89", mode: "host" }] }],
     ["stops first: it has no network of its own", { network_mode: "host" }],
     ["stops first despite start-first, and requests wait", { ...DATA, ...updateConfig({ order: "start-first" }) }],
@@ -174,19 +176,10 @@ describe("holding requests", () => {
     await deploy("v2");
     model.run(3_000);
     const [endpoint] = buildServiceSection(model.state, service().id, [old()])?.endpoints ?? [];
-    expect([old().desired, endpoint?.standing, gap()]).toEqual(["running", "in", { skippedTaskIds: [id] }]);
+    expect([old().desired, endpoint?.standing, gap()]).toEqual(["running", "in", { stoppingTaskIds: [id] }]);
     model.progress.set(N1, { routesApplied: 2, assignmentsApplied: 2 });
     model.planUntilIdle();
     expect(taskAssignment(model.state, old())).toMatchObject({ desired: "shutdown", drainMs: 5_000 });
-  });
-
-  test("an old task gets no requests for a route's new port, unless it listens there", async () => {
-    const { model, deploy, task, gap } = await deployed(ROUTE);
-    model.status(task().id, { ports: { open: [80], closed: [] } });
-    await deploy("v2", { "x-davit": { ingress: [{ host: "shop.test", port: 81 }] } });
-    expect(gap()).toEqual({ skippedTaskIds: [task().id] });
-    model.status(task().id, { ports: { open: [80, 81], closed: [] } });
-    expect(gap()).toEqual({ skippedTaskIds: [] });
   });
 
   test("a drain holds the requests of a task that must not run twice", async () => {
@@ -311,4 +304,39 @@ test("a deployment waits until a task listens on its route's port, but a later c
   expect(progressAfter(600_000)?.done).toBe(true);
   model.status(task().id, { ports: { open: [80], closed: [] } });
   expect(progressAfter(0)?.done).toBe(true);
+});
+
+test.each(["v1", "v2"])(
+  "an old task keeps its port until it listens on the route's new one (image %s)",
+  async (tag) => {
+    const { model, deploy, task, service } = await deployed(ROUTE);
+    const ports = () => {
+      const [services, ingress] = [buildServiceSection, buildIngressSection].map((build) => [
+        build(model.state, service().id, [task()]),
+      ]);
+      return proxyConfig({ services, ingress, certificates: [] } as never).routes[0]?.servers.map(({ port }) => port);
+    };
+    model.status(task().id, { ports: { open: [80], closed: [] } });
+    await deploy(tag, { "x-davit": { ingress: [{ host: "shop.test", port: 81 }] } });
+    expect(ports()).toEqual([80]);
+    model.status(task().id, { ports: { open: [80, 81], closed: [] } });
+    expect(ports()).toEqual([81]);
+  },
+);
+
+test("if held requests have waited for a task to be killed, the next plan suggests init", async () => {
+  const { model, deploy, task, watch } = await deployed(DATA);
+  const { id } = task();
+  expect(await deploy("v2")).not.toContain("init: true");
+  watch();
+  model.status(id, { exitCode: 137 });
+  expect(await deploy("v3")).toMatch(/waited 10 s.*init: true/);
+  expect(await deploy("v3", { init: true })).not.toContain("init: true");
+});
+
+test("status warns of a rollback onto data that a new image has changed", async () => {
+  const { deploy, report, davit } = await deployed(DATA);
+  await deploy("v2");
+  report({ ...CRASH, dataCheck: { changedPath: "/data/db" } });
+  expect((await davit("status")).said.replaceAll(/\s+/g, " ")).toContain("may have changed the data");
 });

@@ -63,7 +63,7 @@ export class LocalProxy {
 
   /** Begins or ends a planned gap with the agent's own commands. */
   async setGap(isInGap: boolean): Promise<void> {
-    this.#gap = isInGap ? { skippedTaskIds: [TASK.taskId] } : undefined;
+    this.#gap = isInGap ? { stoppingTaskIds: [TASK.taskId] } : undefined;
     const config = proxyConfig(view({ web: { routes: this.#routes, endpoints: [TASK], gap: this.#gap } }));
     const pool = JSON.parse(
       [...this.#host.stateFiles.texts, ...this.#host.files.texts].find(([, text]) =>

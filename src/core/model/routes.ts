@@ -185,11 +185,15 @@ export type IngressRoutes = {
    */
   readonly sleepsLightly?: true;
   /**
-   * Set while davit replaces the service's tasks: requests wait if no task is ready. The skipped tasks get no more
+   * Set while davit replaces the service's tasks: requests wait if no task is ready. The stopping tasks get no more
    * requests, but stay endpoints for the clients that cannot be held.
    */
-  readonly gap?: { readonly skippedTaskIds: readonly TaskId[] };
+  readonly gap?: { readonly stoppingTaskIds: readonly TaskId[] };
+  readonly earlierPorts?: readonly EarlierPort[];
 };
+
+/** The port on which an old task gets the requests of the route with this key, in place of the route's own port. */
+export type EarlierPort = { readonly taskId: TaskId; readonly route: string; readonly port: number };
 
 /** A TLS certificate for the ingress. Key: "secret/certificate/<name>". */
 export type CertificateRoutes = {

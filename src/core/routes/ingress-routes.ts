@@ -10,6 +10,7 @@ import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model
 import { type State, versionKey } from "../model/world.ts";
 import type { Task } from "../model/records.ts";
 import { plannedGapOf } from "./planned-gap.ts";
+import { earlierPortsOf } from "./earlier-ports.ts";
 
 export const CHALLENGE_SECTION_KEY = "challenge";
 
@@ -45,6 +46,7 @@ export function buildIngressSection(
   const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withSupportedErrorPages);
   const sleepsLightly = spec.scale?.sleep === "light";
   const gap = plannedGapOf(state, service, tasks);
+  const earlierPorts = earlierPortsOf(state, service, tasks);
   return {
     kind: "ingress",
     serviceId,
@@ -53,6 +55,7 @@ export function buildIngressSection(
     routes,
     ...(sleepsLightly && { sleepsLightly }),
     ...(gap && { gap }),
+    ...(earlierPorts.length > 0 && { earlierPorts }),
   };
 }
 

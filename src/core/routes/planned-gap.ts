@@ -8,8 +8,7 @@ import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/tasks.t
 import type { Service, Task } from "../model/records.ts";
 import type { IngressRoutes } from "../model/routes.ts";
 import { desiredReplicas } from "../model/scale.ts";
-import { type State, versionKey } from "../model/world.ts";
-import { routeKey } from "../model/ingress.ts";
+import type { State } from "../model/world.ts";
 
 /** `tasks` are all tasks of the service. */
 export function plannedGapOf(state: State, service: Service, tasks: readonly Task[]): IngressRoutes["gap"] {
@@ -26,22 +25,7 @@ export function plannedGapOf(state: State, service: Service, tasks: readonly Tas
     stopping.length > 0 ||
     ((expected.length > 0 || wanted.length === 0) && isChanging(state, service, tasks)) ||
     expected.some((task) => isStartingAfterGap(state, task, tasks));
-  if (!isPlanned) return undefined;
-  const skipped = [...stopping, ...wanted.filter((task) => lacksNewPort(state, service, task))];
-  return { skippedTaskIds: skipped.map(({ id }) => id).sort() };
-}
-
-/** Whether an update has moved a route to a port on which this old task does not listen. */
-function lacksNewPort(state: State, service: Service, task: Task): boolean {
-  const [own, current] = [task.specVersion, service.version].map((number) =>
-    state.serviceVersion.get(versionKey(service.id, number)),
-  );
-  if (own === undefined || current === undefined || own.templateHash === current.templateHash) return false;
-  const ownPorts = new Map(own.spec.ingress?.map((route) => [routeKey(route), route.port]));
-  const open = state.taskStatus.get(task.id)?.ports?.open;
-  return (current.spec.ingress ?? []).some(
-    (route) => (ownPorts.get(routeKey(route)) ?? route.port) !== route.port && open?.includes(route.port) === false,
-  );
+  return isPlanned ? { stoppingTaskIds: stopping.map(({ id }) => id).sort() } : undefined;
 }
 
 /** This includes the time between the failure of a new version and the start of the old one. */

@@ -8,7 +8,7 @@ import { endpoint, IngressHost, route, view } from "./controller-fixture.ts";
 
 const [OLD, NEW] = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
 const SERVED = { routes: [route("a.test")], endpoints: [OLD] };
-const HELD = { ...SERVED, gap: { skippedTaskIds: [OLD.taskId] } };
+const HELD = { ...SERVED, gap: { stoppingTaskIds: [OLD.taskId] } };
 
 test("requests wait before the old task is disabled, and until the new one is enabled", async () => {
   const host = new IngressHost();

@@ -45,7 +45,7 @@ test("an edit restarts once, and a rollback restores the files after a typo", as
   expect(await read()).toBe("good 2;good 2;");
   expect(await site.tasks("web", true)).toHaveLength(2);
   edit("bad");
-  expect(await site.run("davit deploy")).toMatchObject({ exitCode: 6, stderr: expect.stringContaining("rollback") });
+  expect(await site.run("davit deploy")).toMatchObject({ exitCode: 6, stderr: expect.stringContaining("rolled back") });
   await site.must("davit rollback");
   expect(await read()).toBe("good 2;good 2;");
   edit("good 2");

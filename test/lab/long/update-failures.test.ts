@@ -118,8 +118,10 @@ test.each([false, true])(
   },
 );
 
-test("an update that changes the program's port loses no request", async () => {
+test("an update that changes the program's port loses no request, nor does a mistyped port", async () => {
   const site = await deployed("port", false);
+  site.use("v0", { "x-davit": { ingress: [{ host: "port.test", port: 8008 }] } });
+  await expectNoLoss(site, () => failureOf(site));
   site.use("v1", {
     environment: { PORT: "3000", START_MS: "16000" },
     "x-davit": { ingress: [{ host: "port.test", port: 3000 }] },
@@ -133,7 +135,10 @@ test("the plan names the order of each kind of service", async () => {
     exposed: [{}, "starts first"],
     checked: [{ healthcheck: { test: "true" } }, "starts first"],
     published: [{ ports: ["8090:8080"] }, "starts first"],
-    worker: [{ command: "sleep 3600", stop_grace_period: "0s" }, "stops first: it serves no known port"],
+    worker: [
+      { command: "sleep 3600", stop_grace_period: "0s" },
+      "stops first: it listens on no routed, published or exposed port",
+    ],
     folder: [{ volumes: ["/srv/kinds:/data"] }, "stops first: it writes to /srv/kinds"],
     socket: [{ volumes: ["/var/run/docker.sock:/var/run/docker.sock"] }, "stops first: it uses Docker"],
     single: [

@@ -146,7 +146,7 @@ function servicesOfLastDeployment(state: State, stack: string): readonly Service
 }
 
 function nothingToRollBackError(stack: string): DavitError {
-  const reason = "its last deployment is already rolled back, or it only added new services";
+  const reason = "its last deployment is already rolled back, or it only added or removed services";
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",
   });

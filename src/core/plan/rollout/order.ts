@@ -75,7 +75,9 @@ function overlapRisk(view: ClusterView, snapshot: ServiceSnapshot, oldTask: Eval
   if (!supports(view.nodeStatus(record.nodeId), "localPaths")) return "its node's agent is too old to report its data";
   const isServer =
     ingress.length > 0 || template.ports.some(({ protocol }) => protocol === "tcp") || status?.isListening === true;
-  return isServer ? stopFirstReason(oldTask.template ?? template) : "it serves no known port";
+  return isServer
+    ? stopFirstReason(oldTask.template ?? template)
+    : "it listens on no routed, published or exposed port";
 }
 
 function usesDevices({ container: { runtime, mounts }, resources }: TaskTemplate): boolean {

@@ -80,18 +80,20 @@ export function proxyConfig(
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
-  for (const { serviceId, name, maintenance, routes: specs, sleepsLightly, gap } of view.ingress.toSorted(byId)) {
+  for (const { serviceId, name, maintenance, routes: specs, sleepsLightly, gap, earlierPorts } of view.ingress.toSorted(
+    byId,
+  )) {
     const endpoints = entryEndpoints(view, services.get(serviceId)).filter(
-      ({ taskId }) => gap?.skippedTaskIds.includes(taskId) !== true,
+      ({ taskId }) => gap?.stoppingTaskIds.includes(taskId) !== true,
     );
     const isHeld = gap !== undefined && endpoints.length === 0 && !maintenance;
     for (const spec of specs.map(withSupportedErrorPages)) {
       const key = routeKey(spec);
       if (routes.has(key)) continue;
       const servers = [
-        ...endpoints.map(({ address, weight, nodeId }) => ({
+        ...endpoints.map(({ address, weight, nodeId, taskId }) => ({
           address,
-          port: spec.port,
+          port: earlierPorts?.find((earlier) => earlier.taskId === taskId && earlier.route === key)?.port ?? spec.port,
           weight,
           ...(view.siteNodeIds?.includes(nodeId) === false && { isInOtherSite: true as const }),
         })),
