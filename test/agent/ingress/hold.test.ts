@@ -44,3 +44,15 @@ test.each(["the gap", "the longest wait"])("a reload waits for the end of %s", a
   await setImmediate();
   expect(host.proxy.reloads).toBe(1);
 });
+
+test("a task whose stop never comes gets requests again after the longest wait", async () => {
+  const host = new IngressHost();
+  const controller = host.newController();
+  const servers = [];
+  for (const ms of [0, HOLD_MS - 1, 1, 1]) {
+    await host.clock.advance(ms);
+    await controller.apply(view({ web: HELD }));
+    servers.push(host.proxy.serversOf("a.test/").length);
+  }
+  expect(servers).toEqual([0, 0, 1, 1]);
+});

@@ -218,6 +218,11 @@ test("a host whose measured memory is full stops the old task first", async () =
   const heldBefore = await site.heldCount();
   await expectNoLoss(site, () => site.must("davit deploy"));
   expect(await site.heldCount()).toBeGreaterThan(heldBefore);
+  // This is less than davit assumes for a task that it has not measured.
+  await cluster.lab.on("n1", "sed 's/ 9000 kB/ 250000 kB/' /run/meminfo > /run/next && cat /run/next > /run/meminfo");
+  await waitUntil("the task has been measured", 150_000, async () =>
+    (await site.use("v0", ON_N1).must("davit deploy --dry-run")).includes("starts first"),
+  );
 });
 
 test("an agent of 0.4.0 answers 503 in the gap, and does not block the update", async () => {

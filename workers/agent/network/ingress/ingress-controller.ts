@@ -45,7 +45,7 @@ import {
   type SyncTarget,
 } from "./running-proxy.ts";
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
-import { HOLD_MS } from "./hold.ts";
+import { HoldTimes } from "./hold-times.ts";
 
 /**
  * A reload leaves a process behind for as long as it has connections, so reloads are limited. A node earns one in each
@@ -121,9 +121,8 @@ export class IngressController implements NetworkController {
   #pendingSample: Promise<void> = Promise.resolve();
   /** The network view from which the current backend pool was planned. */
   #appliedView: NetworkView | undefined;
+  readonly #holdTimes = new HoldTimes();
   /** The samples from the previous call of `activeServices`. */
-  /** When each held route began to hold requests, by its key. */
-  #heldSinceMs: ReadonlyMap<string, number> = new Map();
   #previousSamples: ReadonlyMap<string, BackendSample> = new Map();
 
   constructor(context: IngressContext) {
@@ -268,13 +267,9 @@ export class IngressController implements NetworkController {
    * removed server, because that is the only failure that must delay a task's shutdown.
    */
   async #apply(view: NetworkView): Promise<void> {
-    const fullConfig = proxyConfig(view);
+    const fullConfig = this.#holdTimes.configFor(view, this.#context.clock.bootMs());
     this.#problems = [];
     this.#startError = undefined;
-    const heldKeys = fullConfig.routes.flatMap(({ key, isHeld }) => (isHeld ? key : []));
-    this.#heldSinceMs = new Map(
-      heldKeys.map((key) => [key, this.#heldSinceMs.get(key) ?? this.#context.clock.bootMs()]),
-    );
     try {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
@@ -514,8 +509,7 @@ export class IngressController implements NetworkController {
   async #reloadWhenDue(target: SyncTarget, pendingRoutes: readonly string[]): Promise<void> {
     const { clock } = this.#context;
     const delayMs = this.#reloadDueMs - clock.bootMs();
-    // An old worker accepts no commands, so the requests that it holds could not be released.
-    const holdMs = Math.max(...this.#heldSinceMs.values()) + HOLD_MS - clock.bootMs();
+    const holdMs = this.#holdTimes.reloadDelayMs(clock.bootMs());
     if (delayMs <= 0) return holdMs > 0 ? this.#applyAgainIn(holdMs) : await this.#reload(target);
     const routesNeedingReload = target.config.routes.filter(
       ({ key, spec }) => pendingRoutes.includes(key) && needsReload(spec),
