@@ -339,6 +339,8 @@ const backupSpecSchema = z.strictObject({
   service: optional(text),
   before: optional(texts),
   after: optional(texts),
+  /** With false, the volume's services are never paused, so a backup does not show one moment. */
+  pause: optional(z.boolean()),
   /** Name of the secret that holds the repository's password. Default: a password that davit manages. */
   password: optional(text),
   /** Environment variables for restic, such as S3 keys. Each maps to the name of a secret. */

@@ -26,10 +26,10 @@ import type {
   ResticResult,
   Retention,
   SnapshotRequest,
-  VerifyResult,
 } from "../../core/protocol/backup-calls.ts";
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
 import { cleanSecrets, legacyPassword, passwordsOf } from "./restic-secrets.ts";
+import type { VerifyOptions, VerifyResult } from "../../core/protocol/verify-calls.ts";
 
 /**
  * Maximum number of snapshots whose size is measured per listing. Each measurement takes a second or more, so the rest
@@ -81,7 +81,7 @@ export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
     deletableFingerprint?: string,
   ) => Promise<string>;
   /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
-  readonly verify: (target: BackupTarget) => Promise<VerifyResult>;
+  readonly verify: (target: BackupTarget, options?: VerifyOptions) => Promise<VerifyResult>;
 };
 
 /**
@@ -130,10 +130,10 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       await repository.run("restoreSnapshot", { volume, snapshot, deletableFingerprint });
       return snapshot.id;
     },
-    verify: async (target) => {
+    verify: async (target, options) => {
       const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, "latest", "verify");
-      return await repository.run("verifySnapshot", { volume: target.sourceVolumeName, snapshot });
+      return await repository.run("verifySnapshot", { ...options, volume: target.sourceVolumeName, snapshot });
     },
   };
 }

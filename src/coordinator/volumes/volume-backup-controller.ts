@@ -74,8 +74,8 @@ import {
   recordBackup,
   recordRunFailure,
   recordWaitReason,
-  recordVerification,
 } from "../../core/commands/volumes/backup-results.ts";
+import { recordVerification } from "../../core/commands/volumes/verification.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;

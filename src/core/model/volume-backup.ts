@@ -3,6 +3,7 @@
 
 import type { Id, NodeId, VolumeId } from "./ids.ts";
 import type { BackupSpec } from "./service-spec.ts";
+import type { Verification } from "./verification.ts";
 
 /** The environment variable that passes the private key for an SFTP server to a node. */
 export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
@@ -19,6 +20,12 @@ export type BackupSource = Pick<BackupSpec, "repository" | "secretEnv" | "sshKey
   readonly password: string;
 };
 
+/**
+ * `moment`: the files are as a power cut would have left them. `live`: they were read one by one while programs could
+ * write. `before`: the `before` command has prepared them.
+ */
+export type BackupConsistency = "moment" | "live" | "before";
+
 export type Snapshot = {
   readonly id: string;
   readonly atMs: number;
@@ -30,6 +37,10 @@ export type Snapshot = {
   readonly isBeforeSkipped?: true;
   /** The ID of the volume that made it. Absent for davit 0.2.0, and for snapshots that were made with restic alone. */
   readonly volumeId?: string;
+  /** Absent for incomplete snapshots, if `before` did not run, and for those of davit 0.4.0 or earlier. */
+  readonly consistency?: BackupConsistency;
+  /** The moment that the snapshot shows, which is shortly before `atMs`. */
+  readonly momentMs?: number;
 };
 
 /** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
@@ -172,6 +183,9 @@ export type VolumeBackup = {
     readonly snapshot: string;
     readonly bytes: number;
     readonly warnings?: readonly string[];
+    readonly consistency?: BackupConsistency;
+    /** The longest pause of the volume's services during the backup. Absent if there was none. */
+    readonly pauseMs?: number;
     /** Why the backup has removed no old ones. Read it with `lastBackupWarnings`. */
     readonly retentionPauses?: readonly RetentionPause[];
     /** The newest snapshots that the repository had after this backup. They reveal those of somebody else. */
@@ -198,6 +212,8 @@ export type VolumeBackup = {
    * backup clears it.
    */
   readonly newerBackup?: BackupNote;
+  /** The backup from which the volume was restored. It counts only until the volume has a `lastBackup`. */
+  readonly restoredBackup?: BackupNote;
   /** The backups that the retention policy does not remove, in the repository of `lastBackup`. */
   readonly keptBackups?: KeptBackups;
   /**
@@ -221,7 +237,7 @@ export type VolumeBackup = {
    */
   readonly untaggedSnapshotIds?: readonly string[];
   /** The last successful test restore. */
-  readonly lastVerification?: { readonly atMs: number; readonly files: number; readonly bytes: number };
+  readonly lastVerification?: Verification;
   /** The error of each operation whose last run failed. */
   readonly lastFailures?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
   /** The last check of the repository. `settingsKey` identifies the settings and secrets that it was made with. */

@@ -2,6 +2,7 @@
 
 import type { Snapshot, SnapshotResult } from "../model/volume-backup.ts";
 import type { PeerListener, PeerRoute } from "./peer-route.ts";
+import type { VerifyOptions, VerifyResult } from "./verify-calls.ts";
 
 /** The folder of one volume in a repository, as the node that runs restic reaches it. */
 export type RepositoryLocation =
@@ -63,8 +64,6 @@ export type RestoreRequest = {
   readonly deletableFingerprint?: string | undefined;
 };
 
-export type VerifyResult = { readonly files: number; readonly bytes: number };
-
 /** A retention policy, such as `{ daily: 7 }`. */
 export type Retention = Readonly<Record<string, number>>;
 
@@ -95,7 +94,7 @@ export type ResticOperations = {
    * Restores a snapshot to a temporary place, and compares the restored files with the volume's files. Files that have
    * changed since the snapshot are not compared.
    */
-  verifySnapshot: { input: RestoreRequest; result: VerifyResult };
+  verifySnapshot: { input: RestoreRequest & VerifyOptions; result: VerifyResult };
 };
 
 export type ResticOperation = keyof ResticOperations;

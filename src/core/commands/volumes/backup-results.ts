@@ -41,7 +41,7 @@ import { stateAfter } from "../../model/draft-state.ts";
 /** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;
 
-type FinishedRun = {
+export type FinishedRun = {
   readonly id: VolumeId;
   readonly runId: BackupRun["id"];
   readonly nowMs: number;
@@ -181,17 +181,6 @@ function lastBackupOf(
 function withoutRepositoryDamageFailures({ lastFailures = {}, ...rest }: VolumeBackup): VolumeBackup {
   const others = Object.entries(lastFailures).filter(([, { message }]) => !indicatesRepositoryDamage(message));
   return others.length === 0 ? rest : { ...rest, lastFailures: Object.fromEntries(others) };
-}
-
-export type CompletedVerification = FinishedRun & { readonly files: number; readonly bytes: number };
-
-export function recordVerification({ id, runId, nowMs, files, bytes }: CompletedVerification): Update {
-  return (state) => {
-    const before = withoutRun(backupRecordOf(state, id), runId, "verify");
-    const record = { ...before, lastVerification: { atMs: nowMs, files, bytes } };
-    const message = (name: string): string => `the newest backup of volume ${name} can be restored: ${files} files`;
-    return saveWithEvent(state, record, "volume.backup_verified", message);
-  };
 }
 
 /**
@@ -334,7 +323,7 @@ function restoreRequestOf(run: BackupRun): RestoreRequest {
 }
 
 /** Returns the record without the finished run, and without the stored failure for this `kind` of run. */
-function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
+export function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
   const { run, lastFailures: failuresByKind = {}, ...rest } = record;
   const { [kind]: _cleared, ...otherFailures } = failuresByKind;
   return {
@@ -345,7 +334,7 @@ function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOp
 }
 
 /** Saves the record and adds an event. Does nothing if the volume was removed meanwhile. */
-function saveWithEvent(
+export function saveWithEvent(
   state: State,
   record: VolumeBackup,
   type: string,

@@ -6,7 +6,7 @@ import { basename, dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { VolumeId } from "../../../../src/core/model/ids.ts";
 import { stagingName } from "../../../../src/core/model/staging-volume.ts";
-import { type RestoreRequest, type VerifyResult } from "../../../../src/core/protocol/backup-calls.ts";
+import type { RestoreRequest } from "../../../../src/core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
@@ -19,6 +19,7 @@ import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { applySqliteCopies } from "./sqlite-copies.ts";
 import { walk } from "./walk.ts";
+import type { VerifyResult } from "../../../../src/core/protocol/verify-calls.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;
@@ -55,7 +56,7 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
   try {
     const { path: restoredPath } = await host.volumes.create(tempVolume, { "davit.cluster": host.clusterId });
     await restoreInto(restic, request, restoredPath, "verify");
-    const unchangedSinceMs = snapshot.atMs - CLOCK_TICK_MS;
+    const unchangedSinceMs = (snapshot.momentMs ?? snapshot.atMs) - CLOCK_TICK_MS;
     const differences = await findDifferences({ volumePath, restoredPath, unchangedSinceMs, signal });
     if (differences.length > 0)
       throw new DavitError(
