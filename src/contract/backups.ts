@@ -17,6 +17,11 @@ const missingBackupCauseSchema = z.enum([
 ]);
 export type MissingBackupCause = Infer<typeof missingBackupCauseSchema>;
 
+const consistencySchema = z.enum(["moment", "live", "before"]).openapi({
+  description:
+    "moment: as a power cut would have left the files; live: read while programs could write; before: prepared by that command; absent: not known",
+});
+
 export const volumeBackupSchema = z
   .object({
     /** The repository that stores the backups. Absent if none is set yet. */
@@ -35,6 +40,9 @@ export const volumeBackupSchema = z
     isOfEarlierData: optional(z.literal(true)),
     snapshot: optional(text),
     bytes: optional(integer),
+    consistency: optional(consistencySchema),
+    /** The longest pause of the volume's services during the last backup. Absent if there was none. */
+    pauseMs: optional(integer),
     /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */
     warnings: optional(z.array(text)),
     /**
@@ -56,6 +64,8 @@ export const volumeBackupSchema = z
     nextAt: optional(timestamp),
     /** When a test restore last succeeded. Absent if none has. */
     verifiedAt: optional(timestamp),
+    /** The services that became ready on the files of that test restore. Without any, it has only restored the files. */
+    startedServices: optional(z.array(text)),
     /** The operation that is running or waiting, if any. */
     run: optional(
       z.object({
@@ -96,6 +106,7 @@ const snapshotSchema = z
     at: timestamp,
     /** The total size of its files. Absent if it could not be measured in time. */
     bytes: optional(integer),
+    consistency: optional(consistencySchema),
     /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
     /** Set if the `before` command did not run. `keep` counts such snapshots apart from the others. */

@@ -266,6 +266,7 @@ const BACKUP: Complete<VolumeSpec>["backup"] = {
   service: "full_app",
   before: ["dump"],
   after: ["resume"],
+  pause: false,
   password: "backup_password",
   secretEnv: { AWS_ACCESS_KEY_ID: "s3_id" },
   sshKey: "backup_key",

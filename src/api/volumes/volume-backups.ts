@@ -32,6 +32,7 @@ import {
   isSameSnapshot,
   missingRepositoryHint,
   newerBackupWarning,
+  type PreviousBackup,
   backupRecordOf,
   repositoryOf,
 } from "../../core/backups/volume-backups.ts";
@@ -227,8 +228,15 @@ function rethrowWithHint(error: unknown, repository: string | undefined): never 
   throw new DavitError(error.code, error.message, { hint: missingRepositoryHint(repository), cause: error });
 }
 
-function snapshotView({ atMs, volumeId: _volumeId, ...rest }: Snapshot): SnapshotView {
-  return { ...rest, at: toIsoTime(atMs) };
+function snapshotView({ id, atMs, bytes, consistency, isIncomplete, isBeforeSkipped }: Snapshot): SnapshotView {
+  return {
+    id,
+    at: toIsoTime(atMs),
+    ...optionalField("bytes", bytes),
+    ...optionalField("consistency", consistency),
+    ...optionalField("isIncomplete", isIncomplete),
+    ...optionalField("isBeforeSkipped", isBeforeSkipped),
+  };
 }
 
 /**
@@ -288,15 +296,22 @@ function existingBackupFields(state: State, record: VolumeBackup, repository: st
     ...lastBackupFields(newerBackup?.repository === repository ? (newerBackup ?? lastBackup) : lastBackup),
     ...(lacksRecoveryPassword(record) && { lacksRecoveryPassword: true as const }),
     ...(lastVerification && { verifiedAt: toIsoTime(lastVerification.atMs) }),
+    ...optionalField("startedServices", lastVerification?.startedServices),
   };
 }
 
+type KnownBackup = Pick<PreviousBackup, "atMs" | "snapshot" | "consistency" | "pauseMs"> & { readonly bytes?: number };
+
 /** The size is not known of a backup that a restored coordinator has only heard of from a node. */
-function lastBackupFields(
-  backup: { readonly atMs: number; readonly snapshot: string; readonly bytes?: number } | undefined,
-): Pick<VolumeBackupView, "lastAt" | "snapshot" | "bytes"> {
+function lastBackupFields(backup: KnownBackup | undefined): VolumeBackupView {
   if (backup === undefined) return {};
-  return { lastAt: toIsoTime(backup.atMs), snapshot: backup.snapshot, ...optionalField("bytes", backup.bytes) };
+  return {
+    lastAt: toIsoTime(backup.atMs),
+    snapshot: backup.snapshot,
+    ...optionalField("bytes", backup.bytes),
+    ...optionalField("consistency", backup.consistency),
+    ...optionalField("pauseMs", backup.pauseMs && Math.round(backup.pauseMs)),
+  };
 }
 
 function runView({

@@ -31,6 +31,7 @@ export const BACKUP_KEYS: KeyTable = {
     "how many backups are kept, besides one for each day of the last week; default: all",
   ),
   ...rowsForChildKeys(`${BACKUP_KEY_PATH}.keep`, keyRow("davit"), "last daily weekly monthly"),
+  [`${BACKUP_KEY_PATH}.pause`]: keyRow("davit", "false: services never pause, so a backup may not show one moment"),
   [`${BACKUP_KEY_PATH}.before`]: keyRow(
     "davit",
     "command that runs in the container before the backup; a string is run by a shell",
@@ -96,6 +97,7 @@ export function readBackup(
     service: service === undefined ? undefined : `${stack}_${service}`,
     before: readCommand(reader, get(map, "before"), `${path}.before`),
     after: readCommand(reader, get(map, "after"), `${path}.after`),
+    pause: reader.bool(get(map, "pause"), `${path}.pause`) === false ? false : undefined,
     password: text("password"),
     secretEnv: get(map, "secret_env") && reader.textMap(get(map, "secret_env"), `${path}.secret_env`),
     sshKey: text("ssh_key"),

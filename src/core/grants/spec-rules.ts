@@ -330,6 +330,7 @@ const backupRule = fields<BackupSpec>({
     scope.owns("service", name) ? [] : [{ what: `runs backup commands in ${name}`, object: grantOf("service", name) }],
   before: "allowed",
   after: "allowed",
+  pause: "allowed",
   password: backupSecretRule,
   secretEnv: (secrets, scope) =>
     Object.entries(secrets).flatMap(([variable, secret]) => [
