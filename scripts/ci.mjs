@@ -12,7 +12,17 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 const SUITES = [
   ["run", "check", "--", "tools"],
   ["test"],
-  ["run", "test:release", "--", "seeds", "tutorial", "takeover-upgrade", "plain-updates", "quick-apps"],
+  [
+    "run",
+    "test:release",
+    "--",
+    "seeds",
+    "tutorial",
+    "takeover-upgrade",
+    "plain-updates",
+    "database-backups",
+    "quick-apps",
+  ],
 ];
 /** Characters of a suite's end that are looked at. */
 const TAIL = 32_768;

@@ -84,6 +84,7 @@ export const PARTS: readonly Part[] = [
   lab("long", "long-lab", "test/lab/long/*"),
   lab("takeover-upgrade", "long-lab", "test/lab/long/{standby,upgrade}.*"),
   lab("plain-updates", "long-lab", "test/lab/long/plain-updates.*"),
+  lab("database-backups", "long-lab", "test/lab/long/database-backups.*"),
   lab("extended", "long-lab", "test/lab/extended/*"),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
   lab("bad-days", "tutorial", "test/lab/tutorial/bad-days.*"),
@@ -107,7 +108,7 @@ const COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
   ["check", [...QUICK_TOOLS.map(({ name }) => name), "unit"]],
   ["test", ["unit", "slow-unit", "root-unit", "browser", "stories"]],
   ["release", PARTS.map(({ name }) => name)],
-  ["long", ["seeds", "long", "takeover-upgrade", "plain-updates"]],
+  ["long", ["seeds", "long", "takeover-upgrade", "plain-updates", "database-backups"]],
   ["extended", ["more-seeds", "extended"]],
   ...["kernel", "standby", "swarm", "tutorial"].map((name): [string, string[]] => [name, [name]]),
 ]);

@@ -323,10 +323,13 @@ export class Lab {
    * Runs a shell script on a host as root, as on its console. It works despite network faults and needs no SSH login.
    */
   async shell(host: string, script: string, timeoutMs = 240_000): Promise<CommandResult> {
-    const pid = this.#initPid(host);
-    if (pid === undefined) return { exitCode: 255, stdout: "", stderr: `${host} is off` };
-    const inside = ["nsenter", "-t", `${pid}`, "-m", "-u", "-i", "-n", "-p", "-C"] as const;
-    return await runCommand([...inside, "env", "-i", "--chdir=/root", ...CONSOLE, "bash", "-c", script], { timeoutMs });
+    if (!this.isOn(host)) return { exitCode: 255, stdout: "", stderr: `${host} is off` };
+    return await runCommand([...this.consoleOf(host), "bash", "-c", script], { timeoutMs });
+  }
+
+  /** Returns the command prefix that runs a host's own program there as root. */
+  consoleOf(host: string): readonly ["nsenter", ...string[]] {
+    return [...this.networkOf(host), "-m", "-u", "-i", "-p", "-C", "env", "-i", "--chdir=/root", ...CONSOLE];
   }
 
   /** Copies a file from this machine to a host and keeps its mode. `to` is an absolute path; its folder is created. */

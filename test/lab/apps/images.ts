@@ -43,6 +43,7 @@ const IMAGES: Readonly<Record<string, Image>> = {
     ports: ["5432/tcp"],
     volumes: ["/var/lib/postgresql/data"],
   },
+  databases: { layers: ["postgres", "mariadb-client", "mariadb", "redis", "database-tools"], command: ["sh"] },
   rabbitmq: {
     layers: ["rabbitmq"],
     entrypoint: ["start-rabbitmq"],
