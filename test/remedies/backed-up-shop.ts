@@ -80,8 +80,9 @@ export class BackedUpShop {
       listSnapshots: async () => [...open()],
       verify: async () => ({ files: open().length, bytes: 1 }),
       restore: async (_target, _volume, snapshot) => {
-        open();
-        return (this.restoredSnapshot = snapshot);
+        const atMs = open().at(-1)?.atMs ?? 0;
+        this.restoredSnapshot = snapshot;
+        return { id: snapshot, atMs };
       },
       backUp: async (_target, { refuseIfEmpty }) => {
         const [snapshot, bytes] = [`aaa${++this.#backupCount}`, this.volumeBytes];

@@ -5,7 +5,7 @@
 import { posix } from "node:path";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { FailedBackups, VolumeBackup } from "../../core/model/volume-backup.ts";
+import type { BackupStorage, FailedBackups, VolumeBackup } from "../../core/model/volume-backup.ts";
 import type {
   BackupFolderResponse,
   RepositoryAccess,
@@ -82,6 +82,8 @@ export type RepositoryClient = {
    * memory. Only folders on nodes are checked.
    */
   readonly unsafeFolderReason: (target: BackupTarget) => Promise<string | undefined>;
+  /** Returns undefined if the repository is on no node, or if its node cannot tell. */
+  readonly storageOf: (target: BackupTarget) => Promise<BackupStorage | undefined>;
   /** Returns the newest repository format that all these nodes can read. */
   readonly newestCommonFormat: (nodes: readonly Node[]) => Promise<number>;
 };
@@ -136,6 +138,7 @@ export function createRepositoryClient(
       }
     },
     unsafeFolderReason: (target) => unsafeFolderReason(operations, target),
+    storageOf: (target) => storageOf(operations, target).catch(() => undefined),
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
   };
 }
@@ -149,6 +152,18 @@ async function unsafeFolderReason(operations: VolumeOperations, target: BackupTa
   const response = sftpNode === undefined ? check : check.catch((): BackupFolderResponse => ({}));
   const { risk, realPath = request.path } = await response;
   return risk ?? deletedFolderReason(request.path) ?? deletedFolderReason(realPath);
+}
+
+async function storageOf(operations: VolumeOperations, target: BackupTarget): Promise<BackupStorage | undefined> {
+  const { node, sourceVolumeName: volume, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
+  const holder = repository.kind === "sftp" ? sftpNode : repositoryNode;
+  if (repository.kind === "s3" || holder === undefined || hasOldAgent === true) return undefined;
+  const { isOnDisk } = await operations.call(holder, "checkBackupFolder", {
+    path: `${repository.path}/${volume}`,
+    volume,
+  });
+  if (isOnDisk === undefined) return undefined;
+  return isOnDisk ? { kind: "disk", nodeId: holder.id } : { kind: "share" };
 }
 
 function deletedFolderReason(path: string): string | undefined {

@@ -19,7 +19,7 @@ import type { BackupMeasures } from "../../core/backups/plan-backup.ts";
 import { recentBackups, withRecentDays } from "../../core/backups/recent-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
+import type { BackupStorage, Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
 import type {
   ResticInput,
   ResticOperation,
@@ -57,6 +57,7 @@ export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"
   readonly foreignSnapshot?: Snapshot;
   /** Set if the request's `recoveryPasswords` open the repository. */
   readonly hasRecoveryPassword?: true;
+  readonly storage?: BackupStorage | undefined;
 };
 
 export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
@@ -70,7 +71,7 @@ export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
     options?: { readonly withSizes: boolean },
   ) => Promise<readonly Snapshot[]>;
   /**
-   * Restores a snapshot into a temporary staging volume for `volume`. Resolves with the snapshot's ID once the data is
+   * Restores a snapshot into a temporary staging volume for `volume`. Resolves with the snapshot once the data is
    * on disk. If the disk cannot hold both the snapshot and the volume's current files, these are deleted first,
    * provided that they still have `deletableFingerprint`.
    */
@@ -79,7 +80,7 @@ export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
     volume: string,
     snapshot: string,
     deletableFingerprint?: string,
-  ) => Promise<string>;
+  ) => Promise<Snapshot>;
   /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
   readonly verify: (target: BackupTarget, options?: VerifyOptions) => Promise<VerifyResult>;
 };
@@ -110,7 +111,7 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const repository = await openRepository(client, target);
       // This comes first, because a backup that fails can leave a snapshot too.
       const failure = await addPasswords(client, repository, recoveryPasswords).catch(reasonOf);
-      const created = await backUp(repository, options);
+      const created = { ...(await backUp(repository, options)), storage: await client.storageOf(target) };
       const outcome: BackupOutcome =
         failure === undefined
           ? { ...created, hasRecoveryPassword: true }
@@ -128,7 +129,7 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, snapshotRef);
       await repository.run("restoreSnapshot", { volume, snapshot, deletableFingerprint });
-      return snapshot.id;
+      return snapshot;
     },
     verify: async (target, options) => {
       const repository = await openRepository(client, target);

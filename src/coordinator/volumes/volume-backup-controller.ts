@@ -331,11 +331,11 @@ export class VolumeBackupController extends Controller {
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }
-    const snapshot = await restic
+    const { id: snapshot, atMs } = await restic
       .restore({ ...target, signal }, name, run.latestAtRequest ?? run.snapshot ?? "latest", run.deletableFingerprint)
       .finally(() => this.#input.onRestoreEnded(readiness.node.id));
     const repository = target.sourceVolumeName === name ? target.repositoryAsWritten : undefined;
-    const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
+    const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, atMs, repository };
     const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";
     await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
   }

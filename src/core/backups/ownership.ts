@@ -66,7 +66,8 @@ export function backupChangesAfterTransfer(
     if (behindBackupIds.includes(volumeId)) return [];
     if (from !== undefined) return updateLastBackupOrigin(state, volumeId, from, { nodeId: to, generation: id });
     const { stagedRestore, ...record } = state.volumeBackup.get(volumeId) ?? { id: volumeId };
-    const { lastBackupBeforeDataLoss: _beforeLoss, ...restored } = record;
+    const { lastBackupBeforeDataLoss: _beforeLoss, ...rest } = record;
+    const restored = { ...rest, ...(stagedRestore?.backup && { restoredBackup: stagedRestore.backup }) };
     return stagedRestore?.transferId === id
       ? [putBackupRecord(withOwnedRepository(withoutRefusal(restored), stagedRestore.repository))]
       : clearBackupRefusal(state, volumeId);

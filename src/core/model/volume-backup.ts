@@ -145,6 +145,9 @@ export type KeptBackups = {
 /** A volume's last backup, as its node has recorded it beside the data. `repository` is as the user wrote it. */
 export type BackupNote = { readonly repository: string; readonly snapshot: string; readonly atMs: number };
 
+/** What holds a repository that is a folder of a node: that node's own disk, or a mounted share. */
+export type BackupStorage = { readonly kind: "disk"; readonly nodeId: NodeId } | { readonly kind: "share" };
+
 /** See `lastBackupBeforeDataLoss` and `isRetentionUnconfirmed`. */
 export type RetentionPause = "data_loss" | "unconfirmed";
 
@@ -176,7 +179,7 @@ export type VolumeBackup = {
    * Set while a restored backup waits to replace the volume's data: the ID of the transfer that replaces it, and the
    * repository that the backup came from.
    */
-  readonly stagedRestore?: { readonly transferId: string; readonly repository: string };
+  readonly stagedRestore?: { readonly transferId: string; readonly repository: string; readonly backup?: BackupNote };
   /** The last successful backup. `warnings` describes the backup settings that had no effect. */
   readonly lastBackup?: {
     readonly atMs: number;
@@ -205,6 +208,7 @@ export type VolumeBackup = {
     readonly hasRecoveryPassword?: true;
     /** For a repository on a node: the node that had its name when the repository was last read. */
     readonly repositoryNodeId?: NodeId;
+    readonly storage?: BackupStorage;
     readonly absence?: BackupAbsence;
   };
   /**

@@ -112,9 +112,10 @@ export type ResticRequest<Input> = {
 export type BackupFolderRequest = { readonly path: string; readonly volume: string };
 /**
  * `risk` is the reason why the folder is unsafe for backups, for example that it is in memory. Otherwise `realPath` is
- * the part of the path that exists, with its symbolic links resolved.
+ * the part of the path that exists, with its symbolic links resolved. `isOnDisk` is false for a mounted share. Agents of
+ * davit 0.4.0 omit it.
  */
-export type BackupFolderResponse = { readonly risk?: string; readonly realPath?: string };
+export type BackupFolderResponse = { readonly risk?: string; readonly realPath?: string; readonly isOnDisk?: boolean };
 
 /**
  * The two files of an empty repository. `config` and `key` are their encrypted contents, in Base64. `keyName` is the

@@ -393,7 +393,7 @@ test("a restic snapshot that is newer than the last recorded backup is restored,
   const { snapshot: lastCompleteSnapshotId } = await backUp();
   await backUp();
   const failedBackups = { lastCompleteSnapshotId, span: { fromMs: 0, untilMs: 1 }, untaggedSnapshotIds: [] };
-  expect(await restic.restore({ ...place, failedBackups }, "data", "latest")).toBe("00000001");
+  expect((await restic.restore({ ...place, failedBackups }, "data", "latest")).id).toBe("00000001");
 });
 
 /**
@@ -457,7 +457,7 @@ test.each([
     const full = await backUp([], target);
     host.sh(`rm -r forgot ${DATA}/*; touch ${DATA}/lock`);
     await expect(backUp([], target)).rejects.toThrow(/the volume is empty.*--force/);
-    expect([await restic.restore(place, "data", "latest"), hasForgotten()]).toEqual(["00000000", false]);
+    expect([(await restic.restore(place, "data", "latest")).id, hasForgotten()]).toEqual(["00000000", false]);
     await restic.backUp(after(full, target), { ...OPTIONS, refuseIfEmpty: false });
     expect(hasForgotten()).toBe(true);
   },
@@ -546,7 +546,7 @@ test("a restore and a trial restore fail if the repository has lost the last bac
   const target = { ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs + 1 } };
   await expect(restic.verify(target)).rejects.toThrow("the last backup, abcdef12, is gone from the repository");
   await expect(restic.restore(target, "data", "latest")).rejects.toThrow(`--snapshot ${snapshot}`);
-  expect(await restic.restore(target, "data", snapshot)).toBe(snapshot);
+  expect((await restic.restore(target, "data", snapshot)).id).toBe(snapshot);
   // A restored coordinator may know only a backup that `keep` has removed since.
   await restic.verify({ ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs - 1, mayBeOutdated: true } });
   await restic.verify({ ...place, lastBackup: { snapshot, atMs: atMs + 1 } });
@@ -597,6 +597,15 @@ test("a backup folder is unsafe if a symbolic link leads it into a folder that `
   expect(await createRepositoryClient(transports, createLegacyRestic(transports)).unsafeFolderReason(place)).toBe(
     "it is inside /var/lib/davit, so davit node rm deletes the backups",
   );
+});
+
+test("a backup tells whether its folder is on the node's own disk", async () => {
+  expect((await restic.backUp(place, OPTIONS)).storage).toEqual({ kind: "disk", nodeId: place.node.id });
+  const onOtherFileSystem = await checkBackupFolder(
+    { inspect: async () => undefined },
+    { path: "/proc/backups", volume: "data" },
+  );
+  expect(onOtherFileSystem.isOnDisk).toBe(false);
 });
 
 const withPassword = (bytes: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(bytes) } });
@@ -692,7 +701,7 @@ test("a backup does not start if the disk of its repository has only the reserve
   await backUp();
   host.sh("touch at-reserve");
   await expect(backUp()).rejects.toThrow("the disk of the repository, /no-such-folder/data, is almost full");
-  expect(host.sh("ls repo")).toBe(await restic.restore(place, "data", "latest"));
+  expect(host.sh("ls repo")).toBe((await restic.restore(place, "data", "latest")).id);
 });
 
 test("a running backup stops when the disk of its repository reaches the reserve, and removes no old backup", async () => {
@@ -787,7 +796,7 @@ test("the newer backup of another cluster is neither restored nor verified in pl
   await restic.verify(target);
   expect(host.sh("cat restore-args")).toContain(lastBackup.snapshot);
   const afterCoordinatorRestore = { ...target, lastBackup: { ...lastBackup, mayBeOutdated: true as const } };
-  expect(await restic.restore(afterCoordinatorRestore, "data", "latest")).toBe("f0");
+  expect((await restic.restore(afterCoordinatorRestore, "data", "latest")).id).toBe("f0");
   host.sh(`rm -r repo/${lastBackup.snapshot}`);
   await expect(restic.verify(target)).rejects.toThrow("is gone from the repository");
 });

@@ -118,7 +118,7 @@ class Scenario {
           this.restoredFrom = target;
           await this.download;
           await call("restore", target.secrets);
-          return "aa";
+          return { id: "aa", atMs: 0 };
         },
         listSnapshots: async ({ repository }) => {
           if ("path" in repository && this.repositories.has(repository.path)) return this.snapshots;

@@ -158,7 +158,7 @@ export class SimVolumeClients implements VolumeClients {
       const snapshot = this.#snapshotsOf(sourceVolumeName).findLast(({ id }) => wanted === "latest" || id === wanted);
       if (snapshot === undefined) throw new DavitError("not_found", `${sourceVolumeName} has no such backup`);
       await this.#stage(node, stagingName("incoming", volumeId as VolumeId), snapshot.writes);
-      return snapshot.id;
+      return snapshot;
     },
     verify: ({ node }) => this.#call(node, undefined, () => ({ files: 1, bytes: 1 })),
   };

@@ -18,6 +18,7 @@ import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type {
   BackupRun,
+  BackupStorage,
   BackupOperation,
   DataOrigin,
   KeptBackups,
@@ -75,6 +76,7 @@ export type CompletedBackup = FinishedRun & {
   readonly keptBackups?: KeptBackups | undefined;
   readonly origin?: DataOrigin;
   readonly repositoryNodeId?: NodeId | undefined;
+  readonly storage?: BackupStorage | undefined;
   /** Set if the repository had lost all backups before this one. */
   readonly startsAgain?: boolean;
   readonly hasRecoveryPassword?: true;
@@ -151,6 +153,7 @@ function lastBackupOf(
     unchangedFiles = Infinity,
     origin,
     repositoryNodeId,
+    storage,
     hasRecoveryPassword,
     earlierSnapshots,
     seenSnapshots,
@@ -169,6 +172,7 @@ function lastBackupOf(
     ...(isRewritten && { isRewritten }),
     ...(origin && { origin }),
     ...(repositoryNodeId && { repositoryNodeId }),
+    ...(storage && { storage }),
     ...(earlierSnapshots && { isNotedOnNode: true }),
     ...(seenSnapshots && { seenSnapshots }),
     ...(hasRecoveryPassword && { hasRecoveryPassword }),
@@ -193,8 +197,9 @@ export function recordRestoreStaged(
     id,
     runId,
     snapshot,
+    atMs,
     repository,
-  }: FinishedRun & { readonly snapshot?: string; readonly repository?: string | undefined },
+  }: FinishedRun & { readonly snapshot?: string; readonly atMs?: number; readonly repository?: string | undefined },
   input: Pick<RestoreInput, "isConnected" | "worldOf">,
   context: CommandContext,
 ): Update {
@@ -208,9 +213,12 @@ export function recordRestoreStaged(
     const importOutcome = importVolume({ ref: id, node: run.nodeId, worldOf })(abandonOutcome.state, context);
     const staged = stateAfter(abandonOutcome.state, importOutcome.changes);
     const transferId = transferOf(staged, id)?.id;
+    const backup = repository && snapshot && atMs !== undefined && { repository, snapshot, atMs };
     const record = {
       ...withoutRun(backupRecordOf(staged, id), runId, "restore"),
-      ...(repository === undefined || transferId === undefined ? {} : { stagedRestore: { transferId, repository } }),
+      ...(repository === undefined || transferId === undefined
+        ? {}
+        : { stagedRestore: { transferId, repository, ...(backup && { backup }) } }),
     };
     const finishOutcome = saveWithEvent(state, record, "volume.restoring", (name) => {
       return `backup ${snapshot ?? run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
