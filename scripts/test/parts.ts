@@ -70,7 +70,7 @@ export const PARTS: readonly Part[] = [
   {
     ...unit(
       "root-unit",
-      "test/agent/volumes/transfer.*",
+      "test/agent/volumes/{moment,transfer}.*",
       "test/coordinator/volumes/restic-client.*",
       "test/store/durability.*",
     ),

@@ -232,8 +232,8 @@ export interface Backend {
   continuedOldCopies(oldNodeId: NodeId, currentNodeId: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Returns the volumes in `names` that the node does not have. */
   missingVolumes(id: NodeId, names: readonly string[], also?: "or empty"): Promise<readonly string[]>;
-  /** Reads the data of a volume on a node as a tar archive. */
-  readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
+  /** Reads the data of a volume on a node as a tar archive. Returns the reason if that may not show one moment. */
+  readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, string | void>;
   listFiles(id: NodeId, volume: Volume): Promise<readonly ListedFile[]>;
   /** Asks a node whether a task has written to the files that were sent for a volume. */
   hasWrites(id: NodeId, volume: Volume): Promise<boolean>;

@@ -19,7 +19,7 @@ export type MountingContainer = {
   readonly state: ContainerState;
   readonly labels: Readonly<Record<string, string>>;
   /** All volumes of the container, each with its path in the container. */
-  readonly mounts?: readonly { readonly volume: string; readonly target: string }[];
+  readonly mounts?: readonly { readonly volume: string; readonly target: string; readonly isReadOnly?: true }[];
 };
 
 export interface EngineVolumes {

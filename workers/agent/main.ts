@@ -91,6 +91,7 @@ import { RoutesStore } from "./state/routes-store.ts";
 import { StagedImages } from "./images/staged-images.ts";
 import { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
 import { DataWatch } from "./volumes/data-watch.ts";
+import { removeLeftoverCopies } from "./volumes/moment/work-folder.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -179,6 +180,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   const logArchive = createLogArchive(paths);
   const components = await createComponents(paths, config, stores, logArchive);
   const { core, facts, reporter, imagePruner, engine, ingress, images, folders } = components;
+  void removeLeftoverCopies(paths.stateDir, core.log);
   const groupId = groupIdOf("davit");
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
     core.accept(stream),

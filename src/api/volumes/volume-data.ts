@@ -159,17 +159,20 @@ async function exportVolume(
 }
 
 /**
- * Reads a volume. If reading fails, the failure is recorded as a cluster event, because a response that has already
- * started cannot carry an error.
+ * Reads a volume. A failure or a warning is recorded as a cluster event, because a response that has already started
+ * cannot carry one.
  */
 async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
+  const record = (type: string, message: string): Promise<unknown> =>
+    backend.mutate(() => outcomeOf(undefined, [], [eventOf(type, volume, message)])).catch(() => undefined);
   try {
-    yield* backend.readVolume(nodeId, volume);
+    const liveReason = yield* backend.readVolume(nodeId, volume);
+    if (liveReason !== undefined)
+      await record("volume.exported_live", `the archive of ${volume.name} may not show one moment: ${liveReason}`);
   } catch (error) {
     // A confined token is refused before anything is read.
     if (error instanceof DavitError && error.code === "forbidden") throw error;
-    const event = eventOf("volume.export_failed", volume, `cannot export ${volume.name}: ${reasonOf(error)}`);
-    await backend.mutate(() => outcomeOf(undefined, [], [event])).catch(() => undefined);
+    await record("volume.export_failed", `cannot export ${volume.name}: ${reasonOf(error)}`);
     throw error;
   }
 }

@@ -39,7 +39,7 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
   docs: {
     brief: "write the data of a volume to standard output, as a tar archive",
     fullDescription:
-      "Example: davit volume export shop_data > data.tar. Services keep running. If all files must be from the same moment, stop the services that write to the volume, or use the database's own dump.",
+      "Example: davit volume export shop_data > data.tar. The archive shows one moment, or the command warns. For that, the services that write to the volume pause briefly.",
   },
   parameters: {
     positional: VOLUME_REF,
@@ -58,6 +58,9 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     } catch (error) {
       throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
+    const live = await findExportEvent(this, ref, "volume.exported_live", startedMs);
+    if (live !== undefined)
+      printInfo(this, `warning: ${live}. If it has a database, stop the volume's services and export again`);
     const { outsidePaths } = await client("GET /v1/volumes/{ref}", { ref });
     if (outsidePaths !== undefined)
       printInfo(this, `warning: ${describeOutsidePaths(outsidePaths)}, so the archive lacks them`);
@@ -69,15 +72,25 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
  * can only abort the response and record the reason in an event.
  */
 async function findExportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
-  const client = await context.client();
-  const { id } = await client("GET /v1/volumes/{ref}", { ref });
-  let message: string | undefined;
-  for await (const event of client.events({ past: true, type: "volume.export_failed" }))
-    if (event.subject.id === id && Date.parse(event.at) >= sinceMs) message = event.message;
+  const message = await findExportEvent(context, ref, "volume.export_failed", sinceMs);
   if (message === undefined) return undefined;
   return new DavitError("unavailable", message, {
     hint: "do not use the archive: it is incomplete. Remove the cause, then export again",
   });
+}
+
+async function findExportEvent(
+  context: CliContext,
+  ref: string,
+  type: string,
+  sinceMs: number,
+): Promise<string | undefined> {
+  const client = await context.client();
+  const { id } = await client("GET /v1/volumes/{ref}", { ref });
+  let message: string | undefined;
+  for await (const event of client.events({ past: true, type }))
+    if (event.subject.id === id && Date.parse(event.at) >= sinceMs) message = event.message;
+  return message;
 }
 
 export type TransferWaitFlags = { readonly detach: boolean; readonly timeout?: number | undefined };

@@ -3,6 +3,7 @@
 // or a folder on its own node.
 
 import { posix } from "node:path";
+import { PassThrough } from "node:stream";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { BackupStorage, FailedBackups, VolumeBackup } from "../../core/model/volume-backup.ts";
@@ -17,9 +18,11 @@ import type {
 import type { PeerRoute } from "../../core/protocol/peer-route.ts";
 import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import { AGENT_DIR, CONFIG_DIR, INSTALLED_DATA_DIR, STATE_DIR, USER_HOME } from "../../ssh/paths.ts";
-import type { VolumeOperations } from "../agent-client/volume-operations.ts";
+import { runToCompletion, type VolumeOperations } from "../agent-client/volume-operations.ts";
 import type { CopyTransports } from "./copy-passes.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
+import type { HoldMoment } from "./shared-moments.ts";
+import type { MomentOutcome } from "../../core/protocol/moment-calls.ts";
 
 /** Folders that cannot hold backups, each with what deletes its files. */
 const DELETED_FOLDERS: readonly (readonly [folder: string, deleter: string])[] = [
@@ -77,6 +80,7 @@ export type RepositoryClient = {
   /** Creates the repository with this format version, unless it exists. */
   readonly init: (target: BackupTarget, format: number) => Promise<void>;
   readonly run: RunRestic;
+  readonly momentsOn: (node: Node) => HoldMoment;
   /**
    * Returns the reason why the repository's folder is unsafe for backups, for example that its files are stored only in
    * memory. Only folders on nodes are checked.
@@ -137,9 +141,25 @@ export function createRepositoryClient(
         await operations.call(repositoryNode, "storeRepository", { path: access.location.path, files });
       }
     },
+    momentsOn: (node) => momentsOn(operations, node),
     unsafeFolderReason: (target) => unsafeFolderReason(operations, target),
     storageOf: (target) => storageOf(operations, target).catch(() => undefined),
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
+  };
+}
+
+function momentsOn(operations: VolumeOperations, node: Node): HoldMoment {
+  return async (request, use) => {
+    const input = new PassThrough();
+    const holding = operations.stream(node, "holdMoment", request, { input });
+    try {
+      const { value } = await holding.next();
+      return await use(JSON.parse(Buffer.from(value ?? []).toString()) as MomentOutcome);
+    } finally {
+      input.end();
+      // The next attempt needs the space of these copies. Each reader has checked that the moment outlasted it.
+      await runToCompletion(holding).catch(() => undefined);
+    }
   };
 }
 

@@ -20,16 +20,12 @@ import { recentBackups, withRecentDays } from "../../core/backups/recent-backups
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { BackupStorage, Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
-import type {
-  ResticInput,
-  ResticOperation,
-  ResticResult,
-  Retention,
-  SnapshotRequest,
-} from "../../core/protocol/backup-calls.ts";
+import type { Retention, SnapshotRequest } from "../../core/protocol/backup-calls.ts";
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
 import { cleanSecrets, legacyPassword, passwordsOf } from "./restic-secrets.ts";
 import type { VerifyOptions, VerifyResult } from "../../core/protocol/verify-calls.ts";
+import { type CreatedSnapshot, createSnapshotOfMoment, type MomentRepository } from "./moment-snapshot.ts";
+import type { ReadAtOneMoment } from "./shared-moments.ts";
 
 /**
  * Maximum number of snapshots whose size is measured per listing. Each measurement takes a second or more, so the rest
@@ -46,9 +42,13 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly heldUntilMs: (found: BackupMeasures) => number;
   /** Passwords, in Base64, that must open the repository too, because its own can be lost with the cluster. */
   readonly recoveryPasswords?: readonly string[];
+  /** Without it, the live files are read. */
+  readonly readAtOneMoment?: ReadAtOneMoment | undefined;
 };
 
-export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> & {
+export type BackupOutcome = Omit<CreatedSnapshot, "readFailure" | "beforeFailure" | "listed"> & {
+  /** As the repository has recorded it. */
+  readonly consistency?: Snapshot["consistency"];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
   /** The newest snapshots that the repository had when it could last be listed. */
@@ -89,9 +89,8 @@ export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
  * An opened repository: `run` executes restic operations with a working password, and `notes` holds remarks for the
  * user.
  */
-type Repository = {
+type Repository = MomentRepository & {
   readonly target: BackupTarget;
-  readonly run: <Name extends ResticOperation>(name: Name, input: ResticInput<Name>) => Promise<ResticResult<Name>>;
   readonly notes: readonly string[];
 };
 
@@ -201,7 +200,7 @@ function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget,
       return await client.run(target, name, input);
     }
   };
-  return { target, run, notes };
+  return { target, run, hold: client.momentsOn(target.node), notes };
 }
 
 function rethrowWithAdvice(error: unknown): never {
@@ -212,13 +211,13 @@ function rethrowWithAdvice(error: unknown): never {
 
 async function backUp(
   repository: Repository,
-  { retentionPolicy, keepsAllUntilMs, heldUntilMs, ...request }: BackupRequest,
+  { retentionPolicy, keepsAllUntilMs, heldUntilMs, readAtOneMoment, ...options }: BackupRequest,
 ): Promise<BackupOutcome> {
   const { sourceVolumeName, node } = repository.target;
-  const { readFailure, beforeFailure, ...result } = await repository.run("createSnapshot", {
-    ...request,
-    volume: sourceVolumeName,
-  });
+  const request = { ...options, volume: sourceVolumeName };
+  const { readFailure, beforeFailure, listed, ...result }: CreatedSnapshot = await (readAtOneMoment === undefined
+    ? repository.run("createSnapshot", request)
+    : createSnapshotOfMoment(repository, request, readAtOneMoment));
   const { snapshot } = result;
   // Check for an empty volume again: it may have been emptied after the agent checked, and old agents do not check at
   // all.
@@ -240,7 +239,11 @@ async function backUp(
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const { pauseReason, snapshots = [], ...review } = await reviewRepository(repository, result, keepsAllUntilMs);
+  const {
+    pauseReason,
+    snapshots = [],
+    ...review
+  } = await reviewRepository(repository, result, keepsAllUntilMs, listed);
   const untilMs = pauseReason === undefined ? heldUntilMs(result) : Infinity;
   const retention = untilMs === Infinity ? {} : retentionPolicy;
   const exempt = { heldUntilMs: untilMs, recent: recentBackups(snapshots, snapshot) };
@@ -248,6 +251,7 @@ async function backUp(
   return {
     ...result,
     ...review,
+    consistency: snapshots.find(({ id }) => isSameSnapshot(id, snapshot))?.consistency,
     untaggedSnapshotIds,
     warnings: [...result.warnings, ...(pauseReason === undefined ? [] : [pauseReason]), ...warnings],
     notes: [...result.notes, ...repository.notes],
@@ -259,6 +263,7 @@ async function reviewRepository(
   repository: Repository,
   { snapshot, earlierSnapshots = [] }: Pick<SnapshotResult, "snapshot" | "earlierSnapshots">,
   keepsAllUntilMs: number | undefined,
+  listed: readonly Snapshot[] | undefined,
 ): Promise<
   Pick<BackupOutcome, "seenSnapshots" | "foreignSnapshot"> & {
     readonly pauseReason?: string;
@@ -268,7 +273,7 @@ async function reviewRepository(
   const { lastBackup } = repository.target;
   const seenBefore = lastBackup === undefined ? [] : (lastBackup.seenSnapshots ?? [lastBackup.snapshot]);
   try {
-    const snapshots = await listSnapshots(repository);
+    const snapshots = await listSnapshots(repository, listed);
     // The node also knows the snapshots of which a killed coordinator has never heard.
     const ids = [snapshot, ...earlierSnapshots, ...seenBefore, ...(lastBackup ? [lastBackup.snapshot] : [])];
     const foreignSnapshot = newestForeignSnapshot(snapshots, { ids, lastAtMs: lastBackup?.atMs, keepsAllUntilMs });
@@ -344,8 +349,8 @@ async function applyRetention(
  * Lists the snapshots. Those of failed backups are marked as incomplete, even if they are not tagged in the repository
  * yet.
  */
-async function listSnapshots({ target, run }: Repository): Promise<readonly Snapshot[]> {
-  const stored = await run("listSnapshots", {});
+async function listSnapshots({ target, run }: Repository, listed?: readonly Snapshot[]): Promise<readonly Snapshot[]> {
+  const stored = listed ?? (await run("listSnapshots", {}));
   const failedIds = failedSnapshotIds(stored, target.failedBackups ?? { untaggedSnapshotIds: [] });
   return stored.map((snapshot) => (failedIds.includes(snapshot.id) ? { ...snapshot, isIncomplete: true } : snapshot));
 }

@@ -76,6 +76,8 @@ import {
   recordWaitReason,
 } from "../../core/commands/volumes/backup-results.ts";
 import { recordVerification } from "../../core/commands/volumes/verification.ts";
+import { type MomentPlan, planMoment, settleMoment } from "../../core/backups/moments.ts";
+import { type ReadAtOneMoment, SharedMoments } from "./shared-moments.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;
@@ -117,6 +119,7 @@ export class VolumeBackupController extends Controller {
   readonly #restores = new Map<VolumeId, { readonly runId: string; readonly abort: AbortController }>();
   /** When each volume's last backup was last looked for. Only a changed result is stored. */
   readonly #listings = new Map<VolumeId, ListingAttempt>();
+  readonly #moments = new SharedMoments();
 
   constructor(context: ControllerContext, input: VolumeBackupControllerInput) {
     super(context, { name: "volume-backups", wakeOn: "any change", retryMs: MIN_DELAY_MS });
@@ -324,7 +327,11 @@ export class VolumeBackupController extends Controller {
     const { queue, clock, worldOf } = this.context;
     const { restic, commandContext } = this.#input;
     const { id, name } = readiness.volume;
-    if (run.kind === "backup") return await this.#backUp(run, readiness);
+    if (run.kind === "backup") {
+      const moment = planMoment(queue.state, readiness.volume, readiness.node, run);
+      const backUp = (read?: ReadAtOneMoment): Promise<void> => this.#backUp(run, readiness, moment, read);
+      return await (moment.kind === "moment" ? this.#moments.during(moment.group, backUp) : backUp());
+    }
     const target = await this.#findTargetToRead(readiness, run.source);
     if (run.kind === "verify") {
       const verified = await restic.verify(target);
@@ -340,7 +347,12 @@ export class VolumeBackupController extends Controller {
     await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
   }
 
-  async #backUp(run: BackupRun, readiness: ReadyBackup): Promise<void> {
+  async #backUp(
+    run: BackupRun,
+    readiness: ReadyBackup,
+    momentPlan: MomentPlan,
+    readAtOneMoment: ReadAtOneMoment | undefined,
+  ): Promise<void> {
     const { queue, clock } = this.context;
     const { restic } = this.#input;
     const { volume, node } = readiness;
@@ -361,15 +373,18 @@ export class VolumeBackupController extends Controller {
       previousAtMs: record.lastBackup?.atMs,
       readsAllFiles: hasFailedVerification(record),
       refuseIfEmpty: plan.refuseIfEmpty,
+      readAtOneMoment,
     });
     const settled = settleBackup(plan, outcome);
+    const moment = settleMoment(momentPlan, outcome.moment, record.lastBackup?.futilePauses, clock.nowMs());
+    const warnings = [...moment.warnings, ...outcome.warnings];
     const notes = [outcome.notes, otherNodesNote(queue.state, readiness), sameNodeNote(target), settled.notes].flat();
-    const description = [describeNewData(outcome), ...notes].join("; ");
+    const description = [describeNewData(outcome), ...moment.notes, ...notes].join("; ");
     const usedSettings = repositoryAccess(target.repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
     const startsAgain = isLossReported(record) && inherited?.length === 0;
     const details = { origin, usedSettings, description, startsAgain, repositoryNodeId: target.repositoryNode?.id };
-    await queue.commit(recordBackup({ ...finished, ...outcome, ...settled, ...details }));
+    await queue.commit(recordBackup({ ...finished, ...outcome, ...settled, ...moment, ...details, warnings }));
     this.#listings.delete(volume.id);
   }
 

@@ -21,8 +21,8 @@ export type VolumeClient = {
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
   /** Returns the given old copies that have not changed, and whose files the current data still mostly has. */
   readonly findContinued: (oldNode: Node, currentNode: Node, names: readonly string[]) => Promise<readonly string[]>;
-  /** Streams the data of a volume as a tar archive. */
-  readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
+  /** Streams the data of a volume as a tar archive. Returns the reason if that may not show one moment. */
+  readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, string | void>;
   readonly listFiles: (node: Node, volume: string) => Promise<readonly ListedFile[]>;
   /**
    * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
@@ -93,8 +93,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     sizes: (node, names) => volumeSizes(shell(node), names),
     findContinued: (oldNode, currentNode, names) =>
       continuedOldCopies({ old: shell(oldNode), current: shell(currentNode) }, names),
-    exportArchive: (node, { name }) =>
-      withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
+    exportArchive: (node, volume) => exportArchive(input, node, volume),
     importArchive: async (node, volume, archive, deletePrevious) => {
       const names = volumeAndStagingNames(volume);
       if (uploads.has(names.staging))
@@ -129,6 +128,23 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     cleanUpSource: async (from, volume) =>
       void (await operations.call(from, "discardListings", volumeAndStagingNames(volume)).catch(() => undefined)),
   };
+}
+
+async function* exportArchive(
+  { operations }: CopyTransports,
+  node: Node,
+  { name, backup }: Volume,
+): AsyncGenerator<Uint8Array, string | void> {
+  const mayPause = backup?.pause !== false;
+  let liveReason: string | undefined = mayPause
+    ? `the agent of ${node.name} is too old`
+    : "the volume has pause: false";
+  async function* read(): AsyncGenerator<Uint8Array, void> {
+    const result = yield* operations.stream(node, "exportArchive", { volume: name, mayPause });
+    if (result !== null) ({ liveReason } = result);
+  }
+  yield* withholdEndUntilSuccess(read());
+  return liveReason;
 }
 
 async function importArchive(

@@ -10,9 +10,7 @@ import { type CopyJob, runPass, verifyCopy } from "./copy-passes.ts";
 import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
 import type { VolumeReplicaClient } from "./replica-calls.ts";
 import type { VolumeClientInput } from "./volume-client.ts";
-
-/** The longest time that a service is paused for a replica sync. */
-const MAX_PAUSE_MS = 10_000;
+import { MAX_PAUSE_MS } from "../../core/protocol/moment-calls.ts";
 
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {
   const { operations, supportsVolumeOperations } = input;

@@ -22,7 +22,8 @@ export function newestForeignSnapshot(
   snapshots: readonly Snapshot[],
   { ids, lastAtMs = -Infinity, keepsAllUntilMs = -Infinity }: KnownSnapshots,
 ): Snapshot | undefined {
-  const isKnown = ({ id }: Snapshot): boolean => ids.some((known) => isSameSnapshot(id, known));
+  const isKnown = ({ id, originalId = id }: Snapshot): boolean =>
+    ids.some((known) => isSameSnapshot(id, known) || isSameSnapshot(originalId, known));
   const sinceMs = Math.max(
     keepsAllUntilMs,
     Math.min(lastAtMs, snapshots.slice(-MAX_SEEN_SNAPSHOTS).find(isKnown)?.atMs ?? Infinity),

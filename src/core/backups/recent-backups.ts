@@ -12,7 +12,8 @@ type Counts = Readonly<Record<string, number>>;
 
 /**
  * Returns the snapshots that must stay after the backup `createdId`. A day's first stays too if the day before has none,
- * because nothing else would then be left from shortly before a loss on that day. Days are in UTC.
+ * because nothing else would then be left from shortly before a loss on that day. Days are in UTC. The last backup
+ * of one moment always stays.
  */
 export function recentBackups(snapshots: readonly Snapshot[], createdId: string): readonly Snapshot[] {
   const createdAtMs = snapshots.find(({ id }) => isSameSnapshot(id, createdId))?.atMs;
@@ -20,7 +21,7 @@ export function recentBackups(snapshots: readonly Snapshot[], createdId: string)
   const dayOf = (atMs: number): number => Math.floor(atMs / DAY_MS);
   // A backup that lacks something must not take the place of a complete one.
   const kinds = Map.groupBy(snapshots, ({ isIncomplete, isBeforeSkipped }) => `${isIncomplete} ${isBeforeSkipped}`);
-  return [...kinds.values()].flatMap((list) =>
+  const recent = [...kinds.values()].flatMap((list) =>
     list.filter(({ atMs, bytes = 0 }, index) => {
       const [previousMs, nextMs] = [list[index - 1]?.atMs ?? -Infinity, list[index + 1]?.atMs ?? Infinity];
       const standsForDay = dayOf(nextMs) > dayOf(atMs) || dayOf(previousMs) < dayOf(atMs) - 1;
@@ -29,6 +30,10 @@ export function recentBackups(snapshots: readonly Snapshot[], createdId: string)
       return (standsForDay || precedesLoss) && nextMs > createdAtMs - PROTECTED_DAYS * DAY_MS;
     }),
   );
+  const lastOfOneMoment = snapshots
+    .filter(({ consistency, isIncomplete }) => consistency === "moment" && !isIncomplete)
+    .slice(-1);
+  return [...new Set([...recent, ...lastOfOneMoment])];
 }
 
 /** Agents of davit 0.2.0 can only apply a policy, so theirs gets the days. */

@@ -59,6 +59,8 @@ export const FIRST_PROTOCOL = {
   stackInputs: 10,
   /** The coordinator accepts the field `automatic` of a service. */
   automaticUpdates: 10,
+  /** Agents hold volumes at one moment for a backup. */
+  moments: 10,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -41,6 +41,8 @@ export type Snapshot = {
   readonly consistency?: BackupConsistency;
   /** The moment that the snapshot shows, which is shortly before `atMs`. */
   readonly momentMs?: number;
+  /** The ID that it had before its tags were changed. */
+  readonly originalId?: string;
 };
 
 /** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
@@ -160,6 +162,9 @@ export type BackupAbsence =
   | { readonly kind: "snapshot_gone"; readonly newestLeft?: { readonly snapshot: string; readonly atMs: number } }
   | { readonly kind: "unreadable"; readonly sinceMs: number; readonly isLasting?: true };
 
+/** How many backups in a row have paused services without getting one moment, and the time and reason of the last. */
+export type FutilePauses = { readonly count: number; readonly atMs: number; readonly reason: string };
+
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
   readonly id: VolumeId;
@@ -189,6 +194,7 @@ export type VolumeBackup = {
     readonly consistency?: BackupConsistency;
     /** The longest pause of the volume's services during the backup. Absent if there was none. */
     readonly pauseMs?: number;
+    readonly futilePauses?: FutilePauses;
     /** Why the backup has removed no old ones. Read it with `lastBackupWarnings`. */
     readonly retentionPauses?: readonly RetentionPause[];
     /** The newest snapshots that the repository had after this backup. They reveal those of somebody else. */
@@ -270,6 +276,8 @@ export type SnapshotResult = {
    * The most recent earlier snapshots, as the node recorded them with the data. Absent if the node cannot record them.
    */
   readonly earlierSnapshots?: readonly string[];
+  /** Says what has changed, if the snapshot does not show the requested moment. */
+  readonly change?: string;
   /** Names the files that are missing from the snapshot, if there are any. */
   readonly readFailure?: string;
   /** Set if a command in the `before` text failed, but the text went on and ended with success. */

@@ -52,6 +52,8 @@ export type SnapshotRequest = {
   readonly previousAtMs?: number | undefined;
   /** If true, restic also reads the files whose size and times have not changed. */
   readonly readsAllFiles?: boolean;
+  /** The moment of `holdMoment` to read. The snapshot is then marked as incomplete until `confirmSnapshot`. */
+  readonly momentId?: string;
 };
 
 export type RestoreRequest = {
@@ -83,6 +85,13 @@ export type ResticOperations = {
   /** Returns the total size of a snapshot's files. */
   measureSnapshot: { input: { readonly snapshot: string }; result: number };
   createSnapshot: { input: SnapshotRequest; result: SnapshotResult };
+  /** Removes the mark as incomplete, which gives the snapshot a new ID. */
+  confirmSnapshot: { input: { readonly snapshot: string }; result: null };
+  /** Lists the snapshots, and records the new ID of `snapshot` beside the volume's data. */
+  recordConfirmedSnapshot: {
+    input: Pick<SnapshotRequest, "volume" | "repository"> & Pick<SnapshotResult, "snapshot" | "bytes">;
+    result: readonly Snapshot[];
+  };
   markSnapshotIncomplete: { input: { readonly snapshot: string }; result: null };
   forgetSnapshots: { input: { readonly keep: Retention }; result: null };
   /** Lists the snapshots that `forgetSnapshots` would remove. */
@@ -137,7 +146,7 @@ export type BackupOperations = {
   checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };
 };
 
-/** The tag of a snapshot that is incomplete because some files could not be read. */
+/** The tag of a snapshot that lacks files, or whose check has failed or is still to come. */
 export const INCOMPLETE_TAG = "davit-incomplete";
 /** The tag of a snapshot whose `before` command did not run. Its dump may be missing, outdated or cut off. */
 export const BEFORE_SKIPPED_TAG = "davit-before-skipped";
@@ -147,3 +156,5 @@ export const BEFORE_SKIPPED_TAG = "davit-before-skipped";
  * retention policy counts snapshots with different tags apart.
  */
 export const VOLUME_ID_PATTERN_PREFIX = "/made-by-davit-volume/";
+/** A pattern of the same kind holds the snapshot's consistency: "live", "before", or "moment/" and its time in ms. */
+export const CONSISTENCY_PATTERN_PREFIX = "/davit-consistency/";

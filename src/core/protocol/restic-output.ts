@@ -2,7 +2,12 @@
 
 import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
 import type { Snapshot } from "../model/volume-backup.ts";
-import { BEFORE_SKIPPED_TAG, INCOMPLETE_TAG, VOLUME_ID_PATTERN_PREFIX } from "./backup-calls.ts";
+import {
+  BEFORE_SKIPPED_TAG,
+  CONSISTENCY_PATTERN_PREFIX,
+  INCOMPLETE_TAG,
+  VOLUME_ID_PATTERN_PREFIX,
+} from "./backup-calls.ts";
 
 /** The length of the IDs that restic shows. */
 const SHORT_ID_CHARS = 8;
@@ -14,6 +19,7 @@ const MAX_ERROR_LINES = 3;
 type ListedSnapshot = {
   readonly short_id: string;
   readonly time: string;
+  readonly original?: string;
   readonly tags?: readonly string[];
   readonly excludes?: readonly string[];
   /** Since restic 0.17. */
@@ -43,11 +49,12 @@ export function parseExpiredSnapshots(output: string, parseTime: (iso: string) =
 
 function snapshotsOf(listed: readonly ListedSnapshot[], parseTime: (iso: string) => number): readonly Snapshot[] {
   return listed
-    .map(({ short_id: id, time, tags = [], excludes = [], summary }): Snapshot => ({
+    .map(({ short_id: id, time, original, tags = [], excludes = [], summary }): Snapshot => ({
       id,
       atMs: parseTime(time),
       ...(summary?.total_bytes_processed === undefined ? {} : { bytes: summary.total_bytes_processed }),
-      ...(tags.includes(INCOMPLETE_TAG) ? { isIncomplete: true } : {}),
+      ...(tags.includes(INCOMPLETE_TAG) ? { isIncomplete: true } : consistencyOf(excludes)),
+      ...(original === undefined ? {} : { originalId: original.slice(0, SHORT_ID_CHARS) }),
       ...(tags.includes(BEFORE_SKIPPED_TAG) ? { isBeforeSkipped: true } : {}),
       ...volumeIdOf(excludes),
     }))
@@ -57,6 +64,13 @@ function snapshotsOf(listed: readonly ListedSnapshot[], parseTime: (iso: string)
 function volumeIdOf(excludes: readonly string[]): Pick<Snapshot, "volumeId"> {
   const pattern = excludes.find((candidate) => candidate.startsWith(VOLUME_ID_PATTERN_PREFIX));
   return pattern === undefined ? {} : { volumeId: pattern.slice(VOLUME_ID_PATTERN_PREFIX.length) };
+}
+
+function consistencyOf(excludes: readonly string[]): Pick<Snapshot, "consistency" | "momentMs"> {
+  const pattern = excludes.find((candidate) => candidate.startsWith(CONSISTENCY_PATTERN_PREFIX)) ?? "";
+  const [consistency, time = ""] = pattern.slice(CONSISTENCY_PATTERN_PREFIX.length).split("/");
+  if (consistency === "moment" && /^\d+$/.test(time)) return { consistency, momentMs: Number(time) };
+  return consistency === "live" || consistency === "before" ? { consistency } : {};
 }
 
 type Summary = { readonly snapshot_id: string; readonly total_bytes_processed: number; readonly data_added: number };

@@ -8,9 +8,10 @@ import type { State } from "../model/world.ts";
 import type { BackupOperations } from "./backup-calls.ts";
 import type { ErrorCode, ErrorKind } from "../model/errors.ts";
 import type { TransferOperations } from "./volume-transfer-calls.ts";
+import type { MomentOperations } from "./moment-calls.ts";
 
 /** Maps the name of each operation to its `request` and `result`. */
-type Operations = BackupOperations & TransferOperations;
+type Operations = BackupOperations & MomentOperations & TransferOperations;
 
 export type VolumeOperationName = keyof Operations;
 export type VolumeRequest<Name extends VolumeOperationName> = Operations[Name]["request"];

@@ -112,7 +112,11 @@ export type TransferOperations = {
    */
   resumeUsers: { request: PausedContainers & { readonly volumes: readonly string[] }; result: null };
   /** Outputs the volume's files as a tar archive. */
-  exportArchive: { request: { readonly volume: string }; result: null };
+  exportArchive: {
+    request: { readonly volume: string; readonly mayPause?: boolean };
+    /** `liveReason` says why the archive does not show one moment. Null if the agent has not tried. */
+    result: { readonly liveReason?: string | undefined } | null;
+  };
   /**
    * Unpacks the input into a new staging volume. With `deletePrevious`, deletes the volume's current files if the new
    * files fit on the disk only without them. The operation outputs one byte before this deletion, so that

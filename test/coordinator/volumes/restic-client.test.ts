@@ -63,7 +63,7 @@ echo "$RESTIC_PASSWORD" >>tried
 [ ! -e password ] || printf %s "$RESTIC_PASSWORD" | cmp -s - password || printf %s "$RESTIC_PASSWORD" | cmp -s - password2 || { echo "Fatal: wrong password or no key found" >&2; exit 1; }
 case $1 in
   backup) echo "$@" >backup-args; id=0000000$(ls repo | wc -l); mkdir repo/$id; cp -a ${DATA} repo/$id; date -u +%FT%T.%NZ >repo/$id/time
-    printf '%s\\n' "$@" | sed -n 's/^--exclude=\\(.*\\)/"\\1"/p' >repo/$id/excludes
+    printf '%s\\n' "$@" | sed -n 's/^--exclude=\\(.*\\)/"\\1"/p' | paste -sd, >repo/$id/excludes
     printf '%s\\n' "$@" | sed -n 's/^--tag=\\(.*\\)/"\\1"/p' >repo/$id/tags
     (cd ${DATA}; sh ${host.root}/during-backup)
     echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":'$(find repo/$id/_data -type f -size +0 | wc -l)',"data_added":1}'

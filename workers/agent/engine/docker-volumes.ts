@@ -54,8 +54,8 @@ export class DockerVolumes implements EngineVolumes {
     const containers: MountingContainer[] = [];
     for (const json of (await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]) {
       const container = readListedContainer(json);
-      const mounts = (json.Mounts ?? []).flatMap(({ Name, Destination }) =>
-        Name ? { volume: Name, target: Destination } : [],
+      const mounts = (json.Mounts ?? []).flatMap(({ Name, Destination, RW }) =>
+        Name ? { volume: Name, target: Destination, ...(RW === false && { isReadOnly: true as const }) } : [],
       );
       containers.push({ ...container, state: await this.#currentStateOf(container), mounts });
     }

@@ -29,6 +29,8 @@ export type ProgramOptions = {
   readonly cwd?: string;
   /** Folders in which the program cannot follow symbolic links: see without-links.ts. */
   readonly untrustedFolders?: readonly string[];
+  /** The file of a mount namespace to run in. Its mounts must already protect the untrusted folders. */
+  readonly mountNamespace?: string | undefined;
   /** The signal that ends the program on abort. Default: SIGKILL. */
   readonly killSignal?: NodeJS.Signals;
 };
@@ -57,7 +59,7 @@ export function observePrograms<Result>(observer: ProgramObserver | undefined, a
 export async function runProgram(argv: readonly string[], options: ProgramOptions = {}): Promise<ProgramResult> {
   const { signal, input, output, killSignal = "SIGKILL" } = options;
   signal?.throwIfAborted();
-  const child = spawnInGroup(withoutLinksIn(options.untrustedFolders ?? [], argv), options);
+  const child = spawnInGroup(withMounts(argv, options), options);
   const notifyExit = child.pid === undefined ? undefined : observers.getStore()?.(child.pid);
   const failures: unknown[] = [];
   let hasExited = false;
@@ -125,6 +127,15 @@ export async function writeWithBackpressure(stream: Writable, bytes: Uint8Array)
     };
     stream.on("drain", done).on("close", done).on("error", done);
   });
+}
+
+function withMounts(
+  argv: readonly string[],
+  { mountNamespace, untrustedFolders = [], cwd = "/" }: ProgramOptions,
+): readonly string[] {
+  if (mountNamespace === undefined) return withoutLinksIn(untrustedFolders, argv);
+  // nsenter's own --wd would open the folder outside of the namespace.
+  return ["nsenter", `--mount=${mountNamespace}`, "env", `--chdir=${cwd}`, ...argv];
 }
 
 function spawnInGroup([program = "", ...args]: readonly string[], options: ProgramOptions): ChildProcess {

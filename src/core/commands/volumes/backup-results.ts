@@ -17,10 +17,12 @@ import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type {
+  BackupConsistency,
   BackupRun,
   BackupStorage,
   BackupOperation,
   DataOrigin,
+  FutilePauses,
   KeptBackups,
   RestoreRequest,
   RetentionPause,
@@ -81,6 +83,9 @@ export type CompletedBackup = FinishedRun & {
   readonly startsAgain?: boolean;
   readonly hasRecoveryPassword?: true;
   readonly earlierSnapshots?: readonly string[];
+  readonly consistency?: BackupConsistency | undefined;
+  readonly pauseMs?: number | undefined;
+  readonly futilePauses?: FutilePauses | undefined;
   readonly seenSnapshots?: readonly string[];
   readonly files?: number;
   /** The number of files that have not changed since the previous backup. */
@@ -157,6 +162,9 @@ function lastBackupOf(
     hasRecoveryPassword,
     earlierSnapshots,
     seenSnapshots,
+    consistency,
+    pauseMs,
+    futilePauses,
     warnings = [],
     retentionPauses = [],
   }: CompletedBackup,
@@ -170,6 +178,9 @@ function lastBackupOf(
     bytes,
     ...(files === undefined ? {} : { files }),
     ...(isRewritten && { isRewritten }),
+    ...(consistency && { consistency }),
+    ...(pauseMs === undefined ? {} : { pauseMs }),
+    ...(futilePauses && { futilePauses }),
     ...(origin && { origin }),
     ...(repositoryNodeId && { repositoryNodeId }),
     ...(storage && { storage }),

@@ -3,15 +3,16 @@
 // backup.
 
 import { constants, type Stats } from "node:fs";
-import { lstat, open, rename } from "node:fs/promises";
-import { basename, dirname, join, resolve } from "node:path";
+import { lstat, open } from "node:fs/promises";
+import { basename, dirname, resolve } from "node:path";
 import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.ts";
 import { emptyVolumeErrorMessage } from "../../../../src/core/backups/volume-backups.ts";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
+import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { SnapshotResult } from "../../../../src/core/model/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
+  CONSISTENCY_PATTERN_PREFIX,
+  INCOMPLETE_TAG,
   type SnapshotRequest,
   VOLUME_ID_PATTERN_PREFIX,
 } from "../../../../src/core/protocol/backup-calls.ts";
@@ -29,14 +30,26 @@ import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
 import { fullPath, ignoreMissingFile, walk } from "./walk.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
+import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
+import { describeChange } from "../moment/file-states.ts";
+import { type HeldView, heldViewOf } from "../moment/held-moments.ts";
 
 const EXIT_INCOMPLETE = 3;
 /** Limits how many errors are kept in memory. Any further errors count as unreadable files. */
 const MAX_FILE_ERRORS = 100_000;
 
+type CreatedSnapshot = Pick<SnapshotResult, "snapshot" | "bytes" | "addedBytes" | "readFailure" | "change">;
+
+/** `marks` are the options that record in the snapshot how it was made. */
+type SnapshotOptions = {
+  readonly readsAllFiles: boolean;
+  readonly marks: readonly string[];
+  readonly mountNamespace?: string | undefined;
+};
+
 export async function backUp(
   restic: Restic,
-  { volume, hooks, repository, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false }: SnapshotRequest,
+  { volume, hooks, repository, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false, momentId }: SnapshotRequest,
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
   const path = await dataPathOf(host, volume);
@@ -46,13 +59,22 @@ export async function backUp(
   let flushedAtMs = Infinity;
   const flushAndCreateSnapshot = async (isBeforeSkipped = false): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
+    if (momentId !== undefined) {
+      flushedAtMs = heldViewOf(momentId, volume).flushedAtMs;
+      return await createSnapshotOfMoment(restic, path, readsAllFiles, () => heldViewOf(momentId, volume));
+    }
     flushedAtMs = await timeBeforeFlush(host.clock);
     // The flush may report errors of other files on the same disk, which must not prevent this backup.
     await host.run(flushArgv(path), { signal });
-    return await createSnapshot(restic, path, { readsAllFiles, isBeforeSkipped });
+    const consistency = hooks.before === undefined ? "live" : "before";
+    const marks = [
+      isBeforeSkipped ? `--tag=${BEFORE_SKIPPED_TAG}` : `--exclude=${CONSISTENCY_PATTERN_PREFIX}${consistency}`,
+    ];
+    return await createSnapshot(restic, path, { readsAllFiles, marks });
   };
   const hookInput = { volumeId: access.volumeId, volume, hooks, signal };
-  const { result, ...hookMessages } = await withHooks(host, hookInput, flushAndCreateSnapshot).catch(
+  const willRepeat = ({ change }: CreatedSnapshot): boolean => change !== undefined;
+  const { result, ...hookMessages } = await withHooks(host, hookInput, flushAndCreateSnapshot, willRepeat).catch(
     async (error: unknown) => {
       // A snapshot may exist although the backup has failed, and restic would compare the next backup with it.
       if (flushedAtMs !== Infinity) await reviewFiles(path, { previousAtMs, flushedAtMs });
@@ -61,9 +83,9 @@ export async function backUp(
   );
   const fileCounts = await reviewFiles(path, { previousAtMs, flushedAtMs });
   await cacheSnapshotSize(restic, result.snapshot, result.bytes);
-  const isComplete = (result.readFailure ?? hookMessages.beforeFailure) === undefined;
+  const isComplete = (result.readFailure ?? result.change ?? hookMessages.beforeFailure) === undefined;
   const earlierSnapshots = isComplete ? await recordSnapshotId(path, result.snapshot) : undefined;
-  if (isComplete && repository !== undefined && !(refuseIfEmpty && result.bytes === 0))
+  if (isComplete && momentId === undefined && repository !== undefined && !(refuseIfEmpty && result.bytes === 0))
     await recordLastBackup(path, { repository, snapshot: result.snapshot, atMs: host.clock.nowMs() });
   return {
     ...result,
@@ -84,14 +106,6 @@ async function checkNotLink(volume: string, path: string): Promise<void> {
     "conflict",
     `the folder of volume ${volume}, ${path}, is a symbolic link, so a backup would have no files. Move the files back into a real folder there, or move the volume to a node with more space`,
   );
-}
-
-/**
- * An interrupted backup of a function leaves its copies of the SQLite files in the volume. If the function does not run
- * now, nothing renews them, and a restore of this backup would replace newer databases with them.
- */
-async function setAsideOutdatedSqliteCopies(path: string): Promise<void> {
-  await ignoreMissingFile(rename(join(path, SNAPSHOT_FOLDER), join(path, UNFINISHED_SNAPSHOT_FOLDER)));
 }
 
 /**
@@ -131,11 +145,27 @@ async function isVolumeEmpty(path: string): Promise<boolean> {
   return true;
 }
 
+/** The snapshot counts as incomplete until `confirmSnapshot`, because only the check after it shows that it is right. */
+async function createSnapshotOfMoment(
+  restic: Restic,
+  path: string,
+  readsAllFiles: boolean,
+  requireView: () => HeldView,
+): Promise<CreatedSnapshot> {
+  const { atMs, mountNamespace } = requireView();
+  const marks = [`--tag=${INCOMPLETE_TAG}`, `--exclude=${CONSISTENCY_PATTERN_PREFIX}moment/${atMs}`];
+  const created = await createSnapshot(restic, path, { readsAllFiles, marks, mountNamespace });
+  const change = await requireView()
+    .findChange(restic.signal)
+    .then((state) => state && describeChange(state), reasonOf);
+  return change === undefined ? created : { ...created, change };
+}
+
 async function createSnapshot(
   restic: Restic,
   path: string,
-  { readsAllFiles, isBeforeSkipped }: { readonly readsAllFiles: boolean; readonly isBeforeSkipped: boolean },
-): Promise<ReturnType<typeof parseBackupSummary> & { readonly readFailure?: string }> {
+  { readsAllFiles, marks, mountNamespace }: SnapshotOptions,
+): Promise<CreatedSnapshot> {
   const startedMs = restic.host.clock.nowMs();
   const errors: FileError[] = [];
   let [hasFileError, droppedErrorCount] = [false, 0];
@@ -146,12 +176,13 @@ async function createSnapshot(
     label,
     `--exclude=${VOLUME_ID_PATTERN_PREFIX}${volumeId}`,
     ...(readsAllFiles ? ["--force"] : []),
-    ...(isBeforeSkipped ? [`--tag=${BEFORE_SKIPPED_TAG}`] : []),
+    ...marks,
   ];
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
   const result = await restic.run(["backup", ...options, basename(path)], {
     cwd: dirname(path),
     untrustedFolders: [path],
+    mountNamespace,
     onErrorLine: (line) => {
       const error = parseFileError(line);
       hasFileError ||= error !== undefined;

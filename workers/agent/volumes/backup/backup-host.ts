@@ -9,6 +9,7 @@ export type RunOptions = {
   readonly cwd?: string;
   /** Folders in which the program cannot follow symbolic links. */
   readonly untrustedFolders?: readonly string[];
+  readonly mountNamespace?: string | undefined;
   /** Aborting it kills the program, and the call rejects. */
   readonly signal?: AbortSignal;
   /** The maximum number of characters to keep from the end of the standard output. With 0, it is not read. */

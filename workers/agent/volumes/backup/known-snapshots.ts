@@ -20,10 +20,14 @@ export async function readSnapshotIds(dataPath: string): Promise<readonly string
  * Records the snapshot's ID, and returns the IDs recorded before. Returns undefined if the file cannot be written,
  * because a full disk must not fail a backup.
  */
-export async function recordSnapshotId(dataPath: string, snapshot: string): Promise<readonly string[] | undefined> {
+export async function recordSnapshotId(
+  dataPath: string,
+  snapshot: string,
+  formerId?: string,
+): Promise<readonly string[] | undefined> {
   const path = join(dirname(dataPath), FILE);
   try {
-    const earlier = await readSnapshotIds(dataPath);
+    const earlier = (await readSnapshotIds(dataPath)).filter((id) => id !== formerId);
     await writeDurably(path, [snapshot, ...earlier].slice(0, MAX_RECORDED_IDS).join("\n"));
     return earlier;
   } catch {

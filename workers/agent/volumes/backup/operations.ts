@@ -26,6 +26,7 @@ import {
   measureSnapshot,
 } from "./snapshots.ts";
 import { stopAtReserve } from "./stop-at-reserve.ts";
+import { confirmSnapshot, recordConfirmedSnapshot } from "./confirm.ts";
 
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 
@@ -62,6 +63,8 @@ export function createBackupOperations(
       const folder = location.kind === "direct" && location.url.startsWith("/") ? location.url : undefined;
       return stopAtReserve(context, { folder, isAtReserve }, (inner) => resticOperation(backUp)(inner, request));
     }),
+    confirmSnapshot: resticOperation(confirmSnapshot),
+    recordConfirmedSnapshot: resticOperation(recordConfirmedSnapshot),
     markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
     forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
     listExpiredSnapshots: resticOperation((restic, { keep }) => listExpiredSnapshots(restic, keep)),

@@ -21,7 +21,7 @@ export type Restic = {
   readonly signal: AbortSignal;
   readonly run: (
     args: readonly string[],
-    options?: Pick<RunOptions, "cwd" | "untrustedFolders" | "onErrorLine" | "maxOutputChars">,
+    options?: Pick<RunOptions, "cwd" | "untrustedFolders" | "mountNamespace" | "onErrorLine" | "maxOutputChars">,
   ) => Promise<RunResult>;
   /**
    * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.

@@ -4,7 +4,7 @@
 
 import { chmod, chown, lstat, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
+import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
 import { ignoreMissingFile } from "./walk.ts";
 
 /** These files belong to the live database that the backup copied, and do not match the consistent copy. */
@@ -44,4 +44,12 @@ async function moveCopies(sourceFolder: string, targetFolder: string): Promise<v
 
 async function removeJournals(database: string): Promise<void> {
   for (const suffix of JOURNAL_SUFFIXES) await rm(`${database}${suffix}`, { force: true });
+}
+
+/**
+ * An interrupted backup of a function leaves its copies of the SQLite files in the volume. If the function does not run
+ * now, nothing renews them, and a restore of this backup would replace newer databases with them.
+ */
+export async function setAsideOutdatedSqliteCopies(path: string): Promise<void> {
+  await ignoreMissingFile(rename(join(path, SNAPSHOT_FOLDER), join(path, UNFINISHED_SNAPSHOT_FOLDER)));
 }

@@ -1,5 +1,5 @@
-// Keeps a backup from filling the disk of its repository. Nobody knows beforehand how much restic will add, so the free
-// space is watched while it writes.
+// Keeps a backup from filling a disk with its repository or its temporary copies. Nobody knows beforehand how much will
+// be added, so the free space is watched meanwhile.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { OperationContext } from "../operation.ts";
@@ -7,13 +7,16 @@ import type { OperationContext } from "../operation.ts";
 /** At 1 GB/s, restic writes less than half of the largest reserve in this time. */
 const CHECK_INTERVAL_MS = 200;
 
+type DiskWatch = {
+  readonly folder: string | undefined;
+  readonly isAtReserve: (path: string) => Promise<boolean>;
+  readonly message?: string;
+};
+
 /** Runs `write`, and aborts it with `conflict` once the disk of `folder` has only its reserve left. */
 export async function stopAtReserve<Result>(
   context: OperationContext,
-  {
-    folder,
-    isAtReserve,
-  }: { readonly folder: string | undefined; readonly isAtReserve: (path: string) => Promise<boolean> },
+  { folder, isAtReserve, message = repositoryMessage(folder) }: DiskWatch,
   write: (context: OperationContext) => Promise<Result>,
 ): Promise<Result> {
   if (folder === undefined) return await write(context);
@@ -21,7 +24,6 @@ export async function stopAtReserve<Result>(
   const check = async (): Promise<void> => {
     // If the folder is missing or unreadable, restic's error says more.
     if (!(await isAtReserve(folder).catch(() => false))) return;
-    const message = `the disk of the repository, ${folder}, is almost full, and the rest is left for its node's services. Free some space there, or choose another repository`;
     abort.abort(new DavitError("conflict", message, { kind: "no_space" }));
   };
   const watch = async (): Promise<void> => {
@@ -33,4 +35,8 @@ export async function stopAtReserve<Result>(
   return await write({ ...context, signal: AbortSignal.any([context.signal, abort.signal]) }).finally(() =>
     abort.abort(),
   );
+}
+
+function repositoryMessage(folder = ""): string {
+  return `the disk of the repository, ${folder}, is almost full, and the rest is left for its node's services. Free some space there, or choose another repository`;
 }

@@ -14,6 +14,7 @@ import { createStaging, discardStaging } from "../staging.ts";
 import { isDiskFull, isHarmlessFileError } from "./file-errors.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
+import { readOnceAtOneMoment } from "../moment/read-once.ts";
 
 /**
  * The extended attributes that are copied. Those that belong to the host's security policy, such as SELinux labels, are
@@ -34,14 +35,21 @@ const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
 const HIDE_USER_NAMES_ARGV = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
 
-/**
- * Exports a volume as a tar archive. Files may change during the export. The archive then contains whatever `tar` read
- * from them. If possible, `HIDE_USER_NAMES_ARGV` hides the host's user and group names from `tar`, so that it writes
- * numeric IDs into ACLs.
- */
-export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
-  const { output, signal } = context;
+export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume, mayPause = false }) => {
   const path = await dataPathOf(context, volume);
+  const read = (mountNamespace?: string): Promise<void> => writeArchive(context, path, mountNamespace);
+  return mayPause ? { liveReason: await readOnceAtOneMoment(context, volume, read) } : await read().then(() => null);
+};
+
+/**
+ * A file that changes meanwhile is no error. If possible, `HIDE_USER_NAMES_ARGV` hides the host's user and group names
+ * from `tar`, so that it writes numeric IDs into ACLs.
+ */
+async function writeArchive(
+  { output, signal }: OperationContext,
+  path: string,
+  mountNamespace?: string,
+): Promise<void> {
   const canHideNames = (await runProgram([...HIDE_USER_NAMES_ARGV, "true"], { signal })).exitCode === 0;
   const tar = [
     ..."tar --create --sparse --ignore-failed-read --warning=no-file-ignored".split(" "),
@@ -56,14 +64,15 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
     signal,
     ignoreError: (line) => isHarmlessFileError(line, false),
     untrustedFolders: [path],
+    mountNamespace,
   });
   // tar pads an unreadable file with zeros, calls that a warning, and exits with 0.
-  if (stderrLines.length === 0 && exitCode <= 1) return null;
+  if (stderrLines.length === 0 && exitCode <= 1) return;
   throw programError("cannot read the data", {
     exitCode,
     stderrLines: stderrLines.map((line) => line.replace(" Warning:", "")),
   });
-};
+}
 
 /**
  * Unpacks an archive into a staging volume. The top folder gets the owner and mode of the existing volume, unless the

@@ -1,4 +1,4 @@
-// Classifies the error messages of `find`, `tar` and `rsync` as harmless or fatal. Their exit codes are the same
+// Classifies the error messages of `find`, `cp`, `tar` and `rsync` as harmless or fatal. Their exit codes are the same
 // whether a file was unreadable or a running service has deleted it. Pure.
 
 const XATTRS_UNSUPPORTED = /xattr(at)?: Operation not supported$/;
@@ -14,6 +14,7 @@ const FILE_CHANGED = new RegExp(
     "readlink.* failed: Invalid argument",
     // Reported if an extended attribute was removed. rsync also reports this if a file has shrunk.
     "No data available",
+    "as it was replaced while being copied",
     "File removed before we read it",
     "file changed as we read it",
     "File shrank by \\d+ bytes?; padding with zeros",

@@ -1,5 +1,5 @@
-// Pauses the containers that mount a volume while the last changes are copied to a replica of the volume.
-// The replica (a standby copy on another node) is then a consistent snapshot.
+// Pauses the containers that mount a volume while its last changes are copied, for a second copy, a backup or an export.
+// The copy then shows one moment.
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";
@@ -8,21 +8,65 @@ import { takeTurn } from "../container-turns.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow, runProgram } from "../program.ts";
 import { preparePause } from "./paused-container.ts";
-import { type PausedContainer, unpause } from "./unpause.ts";
+import { unpause } from "./unpause.ts";
+import type { Clock } from "../../../../src/ports/clock.ts";
 
 /** How long it may take to resume the containers after the limit of a pause. */
 const RESUME_GRACE_MS = 5_000;
 
-/** The function that ends each pause, by the name of its timer, until that pause begins to end. */
-const pauseEnds = new Map<string, () => Promise<void>>();
+export type Pause = {
+  readonly containerIds: readonly string[];
+  /** The name of the systemd timer. */
+  readonly timer: string;
+  /** Resumes the containers. `wasUnbroken` is false if one has run meanwhile, also one that has started since. */
+  readonly end: () => Promise<{ readonly wasUnbroken: boolean; readonly durationMs?: number }>;
+};
 
-/** Pauses the containers for at most `limitMs`. A systemd timer resumes them even if the agent fails. */
+type ListContainers = () => Promise<readonly MountingContainer[]>;
+
+/** The function that ends each pause, by the name of its timer, until that pause begins to end. */
+const pauseEnds = new Map<string, () => Promise<unknown>>();
+
 export const pauseContainers: VolumeOperation<"pauseUsers"> = async (context, { volumes, limitMs }) => {
-  const containerIds = [...new Set((await runningContainersUsing(context, volumes)).map(({ id }) => id))];
+  const { containerIds, timer } = await pause(context.clock, () => containersUsing(context, volumes), limitMs);
+  return { containerIds, timer };
+};
+
+/** Resumes the containers. Throws if a container was already running, because the copy may then be inconsistent. */
+export const resumeContainers: VolumeOperation<"resumeUsers"> = async (context, { volumes, ...paused }) => {
+  if (await resume(() => containersUsing(context, volumes), paused)) return null;
+  throw new DavitError(
+    "unavailable",
+    "the volume's containers were running again before all changes were copied: their pause is limited, so a busy node or a slow network can cause this",
+  );
+};
+
+/** Pauses the containers for at most `limitMs`, after any earlier pause of them has ended. */
+export async function pause(clock: Clock, list: ListContainers, limitMs: number): Promise<Pause> {
   const timer = `davit-unpause-${randomUUID()}`;
-  if (containerIds.length === 0) return { containerIds, timer };
-  const containers = await Promise.all(containerIds.map((id) => preparePause(context.clock, id)));
-  const endTurn = await takeTurn(context.clock, containerIds, limitMs + RESUME_GRACE_MS);
+  const endTurn = await takeTurn(clock, idsOf(await list(), ["running", "paused"]), limitMs + RESUME_GRACE_MS);
+  try {
+    const containerIds = idsOf(await list(), ["running"]);
+    const paused = { containerIds, timer };
+    if (containerIds.length === 0) {
+      endTurn();
+      return { ...paused, end: async () => ({ wasUnbroken: await resume(list, paused) }) };
+    }
+    const end = await startPause(clock, { ...paused, limitMs }, endTurn);
+    return { ...paused, end: async () => ({ wasUnbroken: await resume(list, paused), durationMs: await end() }) };
+  } catch (error) {
+    endTurn();
+    throw error;
+  }
+}
+
+/** Returns a function that ends the pause and returns its duration. A systemd timer ends it even if the agent fails. */
+async function startPause(
+  clock: Clock,
+  { containerIds, timer, limitMs }: Omit<Pause, "end"> & { readonly limitMs: number },
+  endTurn: () => void,
+): Promise<() => Promise<number>> {
+  const containers = await Promise.all(containerIds.map((id) => preparePause(clock, id)));
   const errorPrefix = "cannot pause the volume's containers";
   const schedule = [`--unit=${timer}`, `--on-active=${limitMs}ms`, "--timer-property=AccuracySec=100ms"];
   await runProgramOrThrow(errorPrefix, [
@@ -34,46 +78,60 @@ export const pauseContainers: VolumeOperation<"pauseUsers"> = async (context, { 
     "unpause",
     ...containerIds,
   ]);
-  let ending: Promise<void> | undefined;
-  const end = (): Promise<void> => {
+  const startedMs = clock.bootMs();
+  const endPause = async (): Promise<number> => {
+    const results = await Promise.all(containers.map(unpause));
+    const durationMs = Math.ceil(clock.bootMs() - startedMs);
+    if (results.every(Boolean)) await runProgram(["systemctl", "stop", `${timer}.timer`]);
+    return durationMs;
+  };
+  let ending: Promise<number> | undefined;
+  const end = (): Promise<number> => {
     limit.cancel();
     pauseEnds.delete(timer);
-    return (ending ??= endPause(containers, timer).finally(endTurn));
+    return (ending ??= endPause().finally(endTurn));
   };
   const paused = runProgramOrThrow(errorPrefix, ["docker", "pause", ...containerIds]);
   // The timer's own `docker unpause` hangs if the pause has caught the start of a command.
-  const limit = context.clock.after(limitMs, () => void paused.then(end, end));
+  const limit = clock.after(limitMs, () => void paused.then(end, end));
   pauseEnds.set(timer, end);
   await paused.catch(async (error: unknown) => {
     await end();
     throw error;
   });
-  return { containerIds, timer };
-};
-
-/** Resumes the containers. Throws if a container was already running, because the copy may then be inconsistent. */
-export const resumeContainers: VolumeOperation<"resumeUsers"> = async (context, { volumes, containerIds, timer }) => {
-  const running = await runningContainersUsing(context, volumes);
-  // While a pause ends, Docker may still list a container as paused that already runs.
-  const hasEnded = containerIds.length > 0 && !pauseEnds.has(timer);
-  await pauseEnds.get(timer)?.();
-  if (running.length > 0 || hasEnded)
-    throw new DavitError(
-      "unavailable",
-      "the volume's containers were running again before all changes were copied: their pause is limited, so a busy node or a slow network can cause this",
-    );
-  return null;
-};
-
-async function endPause(containers: readonly PausedContainer[], timer: string): Promise<void> {
-  const results = await Promise.all(containers.map(unpause));
-  if (results.every(Boolean)) await runProgram(["systemctl", "stop", `${timer}.timer`]);
+  return end;
 }
 
-async function runningContainersUsing(
+/** Returns whether the pause has lasted until now. A container that has ended has run since, to handle its signal. */
+async function resume(list: ListContainers, { containerIds, timer }: Omit<Pause, "end">): Promise<boolean> {
+  try {
+    const containers = await list();
+    const pausedIds = idsOf(containers, ["paused"]);
+    // While a pause ends, Docker may still list a container as paused that already runs.
+    const isStillPaused = (id: string): boolean => pausedIds.includes(id) && pauseEnds.has(timer);
+    return idsOf(containers, ["running"]).length === 0 && containerIds.every(isStillPaused);
+  } finally {
+    await pauseEnds.get(timer)?.();
+  }
+}
+
+function idsOf(containers: readonly MountingContainer[], states: readonly string[]): readonly string[] {
+  return [...new Set(containers.filter(({ state }) => states.includes(state)).map(({ id }) => id))];
+}
+
+async function containersUsing(
   { volumes }: OperationContext,
   names: readonly string[],
 ): Promise<readonly MountingContainer[]> {
-  const containers = await Promise.all(names.map((name) => volumes.containersUsing(name)));
-  return containers.flat().filter(({ state }) => state === "running");
+  return (await Promise.all(names.map((name) => volumes.containersUsing(name)))).flat();
+}
+
+/** Lists the containers that can write to one of the volumes, running or not. */
+export async function writersOf(
+  context: OperationContext,
+  names: readonly string[],
+): Promise<readonly MountingContainer[]> {
+  return (await containersUsing(context, names)).filter(
+    ({ mounts }) => mounts?.some(({ volume, isReadOnly }) => names.includes(volume) && isReadOnly !== true) ?? true,
+  );
 }

@@ -1,0 +1,101 @@
+// Decides whether a backup tries to show one moment, which volumes share that moment, and what its result says. Pure.
+
+import { dataNodesOf } from "../facts/copies.ts";
+import { mountsVolume, servicesMounting } from "../facts/volume-users.ts";
+import { nodeSupports } from "../model/features.ts";
+import type { Node, Volume } from "../model/records.ts";
+import type { BackupRun, FutilePauses } from "../model/volume-backup.ts";
+import type { State } from "../model/world.ts";
+import { backupRecordOf } from "./volume-backups.ts";
+
+/** How often one backup pauses the services before it reads the live files. */
+export const MAX_PAUSES = 3;
+/** One failure may be a busy night. After this many in a row, a schedule tries only once a week. */
+const MAX_FUTILE_BACKUPS = 2;
+const FUTILE_RETRY_MS = 7 * 86_400_000;
+
+export type MomentPlan =
+  /** Backups with the same `group` share their pause if they start together. */
+  | { readonly kind: "moment"; readonly group: string }
+  /** `liveReason` is set unless the user has chosen this. */
+  | { readonly kind: "live"; readonly liveReason?: string }
+  | { readonly kind: "before" }
+  | { readonly kind: "old_agent" };
+
+export type MomentResult = {
+  /** Why the backup does not show one moment. */
+  readonly liveReason?: string | undefined;
+  /** The duration of each pause. */
+  readonly pausesMs: readonly number[];
+  /** All volumes whose backups show this moment. */
+  readonly volumes: readonly string[];
+};
+
+export function planMoment(state: State, volume: Volume, node: Node, run: BackupRun): MomentPlan {
+  const { before, after, pause } = volume.backup ?? {};
+  if (before !== undefined) return { kind: "before" };
+  if (pause === false) return { kind: "live" };
+  if (!nodeSupports(state, node.id, "moments")) return { kind: "old_agent" };
+  const { count = 0, atMs = 0, reason = "" } = backupRecordOf(state, volume.id).lastBackup?.futilePauses ?? {};
+  if (run.isScheduled === true && count >= MAX_FUTILE_BACKUPS && Math.abs(run.requestedAtMs - atMs) < FUTILE_RETRY_MS)
+    return { kind: "live", liveReason: `davit tries a pause only once a week after it has failed: ${reason}` };
+  // A change in another volume repeats the backups of the whole group, and `after` must run only once.
+  return {
+    kind: "moment",
+    group: after === undefined ? `${node.id} ${firstLinkedId(state, volume, node)}` : volume.id,
+  };
+}
+
+/** Volumes on a node are linked if a service mounts both, also by way of a third. */
+function firstLinkedId(state: State, volume: Volume, node: Node): string {
+  const onNode = [...state.volume.values()].filter(({ id }) => dataNodesOf(state.volumePin.get(id)).includes(node.id));
+  const linked = new Map([[volume.id, volume]]);
+  for (const member of linked.values())
+    for (const service of servicesMounting(state, member))
+      for (const other of onNode) if (mountsVolume(state, service, other)) linked.set(other.id, other);
+  return [...linked.keys()].sort()[0] ?? volume.id;
+}
+
+export type MomentSummary = {
+  readonly pauseMs?: number | undefined;
+  readonly futilePauses?: FutilePauses | undefined;
+  readonly notes: readonly string[];
+  readonly warnings: readonly string[];
+};
+
+/** `result` is absent if the backup has not tried a moment. */
+export function settleMoment(
+  plan: MomentPlan,
+  result: MomentResult | undefined,
+  earlier: FutilePauses | undefined,
+  nowMs: number,
+): MomentSummary {
+  if (plan.kind === "old_agent")
+    return {
+      notes: ["it may not show one moment, because the node's agent is too old: run davit upgrade"],
+      warnings: [],
+    };
+  if (plan.kind === "live")
+    return plan.liveReason === undefined
+      ? { notes: ["with pause: false, it may not show one moment"], warnings: [] }
+      : { futilePauses: earlier, notes: [], warnings: [liveWarning(plan.liveReason)] };
+  if (result === undefined) return { notes: [], warnings: [] };
+  const { liveReason: reason, pausesMs, volumes } = result;
+  const pauseMs = pausesMs.length === 0 ? undefined : Math.max(...pausesMs);
+  if (reason === undefined) {
+    const shared = volumes.length > 1 ? ` of ${volumes.toSorted().join(" and ")}` : "";
+    return { pauseMs, notes: [`it shows one moment${shared}, ${describePauses(pausesMs)}`], warnings: [] };
+  }
+  const futilePauses = pauseMs === undefined ? earlier : { count: (earlier?.count ?? 0) + 1, atMs: nowMs, reason };
+  return { pauseMs, futilePauses, notes: [], warnings: [liveWarning(reason)] };
+}
+
+function describePauses(pausesMs: readonly number[]): string {
+  const longest = `${(Math.ceil(Math.max(0, ...pausesMs) / 100) / 10).toFixed(1)} s`;
+  if (pausesMs.length === 0) return "without a pause";
+  return pausesMs.length === 1 ? `with a pause of ${longest}` : `with ${pausesMs.length} pauses of at most ${longest}`;
+}
+
+function liveWarning(reason: string): string {
+  return `the backup does not show one moment, so a database in it may be damaged: ${reason}. For a large, busy database, back up a dump with 'before'; for plain files, 'pause: false' ends this warning (davit help volume-backups)`;
+}

@@ -1,0 +1,28 @@
+// Defines the request to an agent to hold volumes as they are at one moment, while their programs go on. Data only.
+
+/** The longest pause of a volume's containers, for a backup, an export or a second copy. */
+export const MAX_PAUSE_MS = 10_000;
+
+/** What the earlier attempts of a backup have done. `sinceMs` is the start of the first, by the node's clock. */
+export type EarlierAttempts = { readonly sinceMs: number; readonly pauses: number };
+
+export type MomentRequest = {
+  readonly volumes: readonly string[];
+  /** With it, the containers are paused even if no file changes just now, and more files are copied. */
+  readonly earlier?: EarlierAttempts | undefined;
+};
+
+/** After `changed`, another attempt may succeed. */
+export type MomentFailure = { readonly kind: "changed" | "impossible"; readonly reason: string };
+
+/** `pauseMs` is absent if no container was paused. */
+export type MomentOutcome = ({ readonly kind: "held"; readonly id: string } | MomentFailure) & {
+  readonly startedAtMs: number;
+  readonly hasCopies?: true;
+  readonly pauseMs?: number | undefined;
+};
+
+export type MomentOperations = {
+  /** Outputs a `MomentOutcome` as JSON. Backups can then read the moment by its ID, until the input ends. */
+  holdMoment: { request: MomentRequest; result: null };
+};

@@ -1,0 +1,163 @@
+// Holds volumes as a power cut at one moment would have left them, while their programs go on. If no file changes,
+// nothing is done. Otherwise the containers that write are paused while the changing files are copied on the same disk.
+
+import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import {
+  type EarlierAttempts,
+  MAX_PAUSE_MS,
+  type MomentFailure,
+  type MomentOutcome,
+  type MomentRequest,
+} from "../../../../src/core/protocol/moment-calls.ts";
+import type { Clock } from "../../../../src/ports/clock.ts";
+import { stopAtReserve } from "../backup/stop-at-reserve.ts";
+import { flushArgv, timeBeforeFlush } from "../flush.ts";
+import type { OperationContext } from "../operation.ts";
+import { observePrograms, runProgramOrThrow } from "../program.ts";
+import { isAtReserve } from "../space.ts";
+import { pause, writersOf } from "../transfer/pause.ts";
+import { dataPathOf } from "../transfer/volume-access.ts";
+import { afterAll } from "./copy-files.ts";
+import {
+  type CopiedVolume,
+  copyAhead,
+  copyChanges,
+  findChangeSince,
+  latestListingOf,
+  type ListedVolume,
+  type PreparedVolume,
+} from "./copy-volume.ts";
+import { describePath, type FileState, listStates } from "./file-states.ts";
+import { mountView, type VolumeView } from "./view.ts";
+import { createWorkFolder, removeFolder } from "./work-folder.ts";
+
+/** How long the files of running containers are watched, to find those that are busy. */
+const WATCH_MS = 300;
+
+export type Moment = {
+  readonly atMs: number;
+  /** A file that was written after this time may change again with the same ctime. */
+  readonly flushedAtMs: number;
+  readonly views: ReadonlyMap<string, VolumeView>;
+};
+
+type Effort = { hasCopies?: true; pauseMs?: number | undefined };
+export type Capture = ({ readonly kind: "held"; readonly moment: Moment } | MomentFailure) &
+  Pick<MomentOutcome, "startedAtMs" | "hasCopies" | "pauseMs">;
+
+/** `cleanup` gets all that must be removed afterwards, and `effort` what has been done, also if the attempt fails. */
+type Attempt = OperationContext & { readonly cleanup: AsyncDisposableStack; readonly effort: Effort };
+
+/** Something else has happened at the wrong time, such as an update of the service. */
+class InterruptionError extends Error {}
+
+/** Calls `use`, also if there is no moment or `deadline` aborts its capture, and removes the copies. */
+export async function withMoment<Result>(
+  context: OperationContext,
+  { deadline = context.signal, ...request }: MomentRequest & { readonly deadline?: AbortSignal },
+  use: (capture: Capture) => Promise<Result>,
+): Promise<Result> {
+  await using cleanup = new AsyncDisposableStack();
+  const startedAtMs = context.clock.nowMs();
+  const effort: Effort = {};
+  const signal = AbortSignal.any([context.signal, deadline]);
+  const outcome = await capture({ ...context, signal, cleanup, effort }, request).then(
+    (moment) => ({ kind: "held", moment }) as const,
+    async (error: unknown): Promise<MomentFailure> => {
+      context.signal.throwIfAborted();
+      await cleanup.disposeAsync();
+      return { kind: error instanceof InterruptionError ? "changed" : "impossible", reason: reasonOf(error) };
+    },
+  );
+  return await use({ ...outcome, ...effort, startedAtMs });
+}
+
+async function capture(attempt: Attempt, { volumes: names, earlier }: MomentRequest): Promise<Moment> {
+  const { clock, signal, cleanup } = attempt;
+  const volumes = await afterAll(names.map((name) => listVolume(attempt, name)));
+  const flushedAtMs = await timeBeforeFlush(clock);
+  for (const { dataPath } of volumes) await runProgramOrThrow("cannot sync the disk", flushArgv(dataPath), { signal });
+  if ((await writersOf(attempt, names)).some(({ state }) => state === "running")) await clock.sleep(WATCH_MS);
+  const changes = await afterAll(volumes.map((volume) => findChangeSince(volume, volume.firstListing, signal)));
+  if (earlier === undefined && changes.every((change) => change === undefined))
+    return { atMs: flushedAtMs, flushedAtMs, views: new Map(volumes.map((one) => [one.name, viewInPlace(one)])) };
+  attempt.effort.hasCopies = true;
+  const limit = {
+    folder: volumes[0]?.dataPath,
+    isAtReserve,
+    message: "the disk has no space for copies of the files that change",
+  };
+  const { atMs, copied } = await stopAtReserve(attempt, limit, (inner) =>
+    copyAtOneMoment({ ...attempt, ...inner }, volumes, earlier ?? { sinceMs: flushedAtMs, pauses: 0 }),
+  );
+  const views = new Map<string, VolumeView>();
+  for (const volume of copied) views.set(volume.name, cleanup.use(await mountView(volume, signal).catch(interrupt)));
+  return { atMs, flushedAtMs, views };
+}
+
+async function listVolume(attempt: Attempt, name: string): Promise<ListedVolume> {
+  const dataPath = await dataPathOf(attempt, name);
+  const { path: workDir } = attempt.cleanup.use(await createWorkFolder(attempt, name));
+  const firstListing = await listStates(dataPath, `${workDir}/first`, { signal: attempt.signal });
+  return { name, dataPath, workDir, firstListing };
+}
+
+async function copyAtOneMoment(
+  attempt: Attempt,
+  volumes: readonly ListedVolume[],
+  earlier: EarlierAttempts,
+): Promise<{ readonly atMs: number; readonly copied: readonly CopiedVolume[] }> {
+  const { clock, signal, effort } = attempt;
+  const prepared: PreparedVolume[] = [];
+  for (const volume of volumes) prepared.push(await copyAhead(volume, latestListingOf(volume), earlier, signal));
+  // The services wait for these programs, so they keep their priority.
+  return await observePrograms(undefined, async () => {
+    // A trial without the pause shows whether time and space suffice, and brings the files into the page cache.
+    await copyInTime(attempt, prepared, "trial");
+    for (const { workDir } of volumes) await removeFolder(`${workDir}/trial`);
+    const names = volumes.map(({ name }) => name);
+    const paused = await pause(clock, () => writersOf(attempt, names), MAX_PAUSE_MS).catch(interrupt);
+    const atMs = clock.nowMs();
+    const [copying] = await Promise.allSettled([copyInTime(attempt, prepared, "paused")]);
+    const { wasUnbroken, durationMs } = await paused.end();
+    effort.pauseMs = durationMs;
+    if (copying.status === "rejected") throw copying.reason;
+    const { copied, change } = copying.value;
+    if (!wasUnbroken) throw new InterruptionError("a container was started or stopped during the pause");
+    if (change !== undefined)
+      throw new InterruptionError(`a program that davit cannot pause has changed ${describePath(change)}`);
+    return { atMs, copied };
+  });
+}
+
+/** Does the work of a pause. `change` is a file that has changed meanwhile. */
+async function copyInTime(
+  attempt: Attempt,
+  volumes: readonly PreparedVolume[],
+  folder: string,
+): Promise<{ readonly copied: readonly CopiedVolume[]; readonly change: FileState | undefined }> {
+  const message = `copying the files that change needs a pause of more than ${MAX_PAUSE_MS / 1_000} s`;
+  using deadline = startDeadline(attempt.clock, MAX_PAUSE_MS, message);
+  const signal = AbortSignal.any([attempt.signal, deadline.signal]);
+  const copied = await afterAll(volumes.map((one) => copyChanges(one, `${one.workDir}/${folder}`, signal)));
+  const changes = await afterAll(copied.map((one) => findChangeSince(one, one.listing, signal)));
+  return { copied, change: changes.find((change) => change !== undefined) };
+}
+
+export function startDeadline(
+  clock: Clock,
+  delayMs: number,
+  message: string,
+): Disposable & { readonly signal: AbortSignal } {
+  const abort = new AbortController();
+  const timer = clock.after(delayMs, () => abort.abort(new DavitError("timeout", message)));
+  return { signal: abort.signal, [Symbol.dispose]: () => timer.cancel() };
+}
+
+function viewInPlace(volume: ListedVolume): VolumeView {
+  return { findChange: (signal) => findChangeSince(volume, volume.firstListing, signal) };
+}
+
+function interrupt(cause: unknown): never {
+  throw new InterruptionError(reasonOf(cause), { cause });
+}

@@ -1,0 +1,92 @@
+// Lists the state of each file of a volume, and compares two such listings. They are files on disk, so the agent's
+// memory does not grow with the volume. Unlike the listing of a second copy, they are sorted by the time of the last
+// change, and lack the number of blocks, which a file system changes by itself.
+
+import { createReadStream } from "node:fs";
+import { dirname } from "node:path";
+import { programError, type ProgramOptions, runProgram, runProgramOrThrow } from "../program.ts";
+import { isHarmlessFileError } from "../transfer/file-errors.ts";
+import { recordSplitter } from "../transfer/listing.ts";
+
+export type FileState = {
+  /** The whole record. It is equal in two listings if the file has not changed. */
+  readonly record: string;
+  readonly changedAtMs: number;
+  /** Differs between files, also if another disk is mounted inside the volume. */
+  readonly identity: string;
+  readonly kind: "file" | "folder" | "other";
+  readonly links: number;
+  readonly sizeBytes: number;
+  readonly mtime: string;
+  /** Begins with ".". Each character is one byte (latin1). */
+  readonly path: string;
+};
+
+const RECORD_FORMAT = String.raw`%C@ %D:%i %y %n %s %T@ %p\0`;
+/** A write to a named pipe changes its times, but no data on the disk. */
+const PIPE_FORMAT = RECORD_FORMAT.replaceAll(/%[CT]@/g, "0");
+const ERROR_PREFIX = "cannot list the volume's files";
+
+export function parseFileState(record: string): FileState {
+  const [, ctime, identity = "", type, links, size, mtime = "", path = ""] =
+    /^(\S+) (\S+) (\S) (\d+) (\d+) (\S+) (.*)$/s.exec(record) ?? [];
+  const kind = type === "f" ? "file" : type === "d" ? "folder" : "other";
+  const changedAtMs = Number(ctime) * 1_000;
+  return { record, changedAtMs, identity, kind, links: Number(links), sizeBytes: Number(size), mtime, path };
+}
+
+/** Returns "" for the volume's own folder. */
+export function folderOf(path: string): string {
+  return path.slice(0, Math.max(0, path.lastIndexOf("/")));
+}
+
+/** Returns the path as a message shows it. */
+export function describePath({ path, kind }: FileState): string {
+  const name = JSON.stringify(Buffer.from(path.slice("./".length), "latin1").toString());
+  return path === "." ? "the volume's top folder" : `the ${kind === "folder" ? kind : "file"} ${name}`;
+}
+
+export function describeChange(state: FileState): string {
+  return `${describePath(state)} changed while the volume was read`;
+}
+
+/** Returns paths as the input of a program, each with a NUL at its end. */
+export function pathInput(paths: readonly string[]): readonly Uint8Array[] {
+  return [Buffer.from(paths.map((path) => `${path}\0`).join(""), "latin1")];
+}
+
+/** Writes the file `listing`, and returns its path. Sockets are left out, because no backup has them. */
+export async function listStates(
+  folder: string,
+  listing: string,
+  options: Pick<ProgramOptions, "signal" | "mountNamespace">,
+): Promise<string> {
+  const print = (format: string): readonly string[] => ["-fprintf", listing, format];
+  const argv = ["find", ".", "-type", "s", "-o", "-type", "p", ...print(PIPE_FORMAT), "-o", ...print(RECORD_FORMAT)];
+  const ignoreError = (line: string): boolean => line.startsWith("find: '.") && isHarmlessFileError(line, false);
+  const result = await runProgram(argv, { ...options, cwd: folder, ignoreError });
+  if (result.stderrLines.length > 0 || result.exitCode > 1) throw programError(ERROR_PREFIX, result);
+  const sort = ["sort", "--zero-terminated", "--buffer-size=32M", `--temporary-directory=${dirname(listing)}`];
+  await runProgramOrThrow(ERROR_PREFIX, [...sort, "-o", listing, listing], { signal: options.signal });
+  return listing;
+}
+
+/** The file that has changed last comes last. */
+export async function forEachState(listing: string, visit: (state: FileState) => void): Promise<void> {
+  const split = recordSplitter(async (records) => {
+    for (const record of records) visit(parseFileState(record));
+  });
+  for await (const bytes of createReadStream(listing)) await split(bytes as Buffer);
+}
+
+/** Calls `visit` for each record that only one of the listings has. */
+export async function forEachDifference(
+  [earlier, later]: readonly [string, string],
+  signal: AbortSignal,
+  visit: (state: FileState, isLater: boolean) => void,
+): Promise<void> {
+  const output = recordSplitter(async (lines) => {
+    for (const line of lines) visit(parseFileState(line.trimStart()), line.startsWith("\t"));
+  });
+  await runProgramOrThrow(ERROR_PREFIX, ["comm", "--zero-terminated", "-3", earlier, later], { signal, output });
+}

@@ -1,0 +1,42 @@
+// Holds a moment for the coordinator, so that the backups of several volumes can read it. Each of them is an operation
+// of its own, with its own repository.
+
+import { randomUUID } from "node:crypto";
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { MomentOutcome } from "../../../../src/core/protocol/moment-calls.ts";
+import { setAsideOutdatedSqliteCopies } from "../backup/sqlite-copies.ts";
+import type { VolumeOperation } from "../operation.ts";
+import { dataPathOf } from "../transfer/volume-access.ts";
+import { type Moment, withMoment } from "./capture.ts";
+import type { VolumeView } from "./view.ts";
+
+export type HeldView = VolumeView & Omit<Moment, "views">;
+
+const heldMoments = new Map<string, Moment>();
+
+export const holdMoment: VolumeOperation<"holdMoment"> = async (context, request) => {
+  for (const volume of request.volumes) await setAsideOutdatedSqliteCopies(await dataPathOf(context, volume));
+  const report = (outcome: MomentOutcome): Promise<void> => context.output(Buffer.from(JSON.stringify(outcome)));
+  await withMoment(context, request, async (capture) => {
+    if (capture.kind !== "held") return await report(capture);
+    const { moment, ...outcome } = capture;
+    const id = randomUUID();
+    heldMoments.set(id, moment);
+    try {
+      await report({ ...outcome, id });
+      await Array.fromAsync(context.input);
+    } finally {
+      heldMoments.delete(id);
+    }
+  });
+  return null;
+};
+
+/** Throws if the moment is no longer held. Its copies are then being removed, so ask again after reading them. */
+export function heldViewOf(id: string, volume: string): HeldView {
+  const moment = heldMoments.get(id);
+  const view = moment?.views.get(volume);
+  if (moment === undefined || view === undefined)
+    throw new DavitError("unavailable", "the connection to the coordinator was interrupted during the backup");
+  return { ...view, atMs: moment.atMs, flushedAtMs: moment.flushedAtMs };
+}
