@@ -20,8 +20,8 @@ const N1 = asId<"node">("n1");
 const CRASH = { state: "failed", reason: "exit code 1", exitCode: 1 } as const;
 const updateConfig = (keys: object) => ({ deploy: { update_config: keys } });
 
-async function deployed(keys: object, image = "web") {
-  const project = await localProject("");
+async function deployed(keys: object, image = "web", files = {}) {
+  const project = await localProject("", files);
   const { model } = project.backend;
   /** Runs a command, and lets no time pass. */
   const start = async (...words: string[]) => {
@@ -237,7 +237,7 @@ describe("a failed update", () => {
 
   test.each([
     ["/data/db has changed", { ...CRASH, dataCheck: { changedPath: "/data/db" } }],
-    ["the new image may have changed the data", CRASH],
+    ["the new version may have changed the data", CRASH],
     ["the new task still runs", { healthy: false }],
   ])("it pauses, holding ends and the old image never starts, because %s", async (reason, status) => {
     const { deploy, report, gap, model, task } = await deployed(DATA);
@@ -247,6 +247,25 @@ describe("a failed update", () => {
     model.run(30_000);
     expect(task().specVersion).toBe(2);
   });
+
+  describe.each(["./code/app.ts:/app.ts:ro", "./code/app.ts:/app.ts", "./code:/code:ro", "./code:/code"])(
+    "with code in %s",
+    (mount) => {
+      test.each([
+        ["new code that has changed the data stays", "new", { changedPath: "/data/db" }, 2],
+        ["new code that has left the data alone is rolled back", "new", {}, 1],
+        ["the same code is rolled back even after a write", "old", { changedPath: "/data/db" }, 1],
+      ])("%s", async (_, code, dataCheck, version) => {
+        const { deploy, report, write, service } = await deployed({ volumes: ["data:/data", mount] }, "web", {
+          "code/app.ts": "old",
+        });
+        write("code/app.ts", code);
+        await deploy("v1", { environment: { A: "1" } });
+        report({ ...CRASH, dataCheck });
+        expect(service().version).toBe(version);
+      });
+    },
+  );
 
   test("if a second attempt is running, its end decides", async () => {
     const { deploy, report } = await deployed(DATA);

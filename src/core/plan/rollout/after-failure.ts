@@ -44,12 +44,12 @@ export function defaultFailureResponse(
   ).filter(({ record }) => !hasSameCodeAndData(snapshot.versionOf(record.specVersion), version));
   const changedPath = suspects.map(({ status }) => status?.dataCheck?.changedPath).find((path) => path !== undefined);
   if (changedPath !== undefined)
-    return pause(`${changedPath} has changed since the new image started, and the old one might damage it`);
+    return pause(`${changedPath} has changed since the new version started, and the old one might damage it`);
   if (
     (rollout.isDataNewer && !isPrevious) ||
     suspects.some(({ status }) => status?.dataCheck === undefined || isUp(status.state))
   )
-    return pause("the new image may have changed the data, and the old one might damage it");
+    return pause("the new version may have changed the data, and the old one might damage it");
   return { kind: "rollback", version, writers: writers.filter(({ isActive, isHealthy }) => isActive && !isHealthy) };
 }
 
@@ -73,12 +73,15 @@ function hasData(view: ClusterView, { template, record, status }: EvaluatedTask)
   );
 }
 
-/** The code of a function or a program is in a mounted folder. With other volumes, new writes would stay behind. */
+/** Code can be in any file or folder that a deployment sends. With other volumes, new writes would stay behind. */
 function hasSameCodeAndData(version: ServiceVersion | undefined, other: ServiceVersion): boolean {
   const partsOf = ({ imageDigest = "", spec }: ServiceVersion): unknown => {
     const { container } = spec.template;
-    const folders = container.mounts.filter(({ kind }) => kind === "folder");
-    return [container.image, imageDigest, folders, localDataOf(container)];
+    const sentFiles = container.mounts.filter(
+      (mount) =>
+        mount.kind === "folder" || mount.kind === "config" || (mount.kind === "volume" && mount.edit !== undefined),
+    );
+    return [container.image, imageDigest, sentFiles, localDataOf(container)];
   };
   return version !== undefined && deepEqual(partsOf(version), partsOf(other));
 }
