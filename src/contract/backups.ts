@@ -43,6 +43,15 @@ export const volumeBackupSchema = z
     consistency: optional(consistencySchema),
     /** The longest pause of the volume's services during the last backup. Absent if there was none. */
     pauseMs: optional(integer),
+    /** What the present settings ask for. Absent for `moment`, which is the default. */
+    intendedConsistency: optional(z.enum(["live", "before"])),
+    /** The backup from which the volume was restored, until it has made one itself. */
+    restoredFrom: optional(z.object({ repository: text, snapshot: text, at: timestamp })),
+    /**
+     * Set if the backups in `repository` are on the node with the data, although `otherNode` could hold them.
+     * `isDeclared` means that a Compose file names the volume's repository.
+     */
+    onOwnNode: optional(z.object({ node: text, repository: text, otherNode: text, isDeclared: z.boolean() })),
     /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */
     warnings: optional(z.array(text)),
     /**

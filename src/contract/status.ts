@@ -103,6 +103,7 @@ const clusterProblemSchema = z
     problemVariant("volume_backup_degraded", {}),
     problemVariant("volume_backup_missing", {}),
     problemVariant("volume_backup_lacks_key", {}),
+    problemVariant("volume_backup_on_own_node", {}),
     problemVariant("volume_backup_failed", { operation: backupOperationSchema }),
     problemVariant("volume_backup_overdue", { operation: backupOperationSchema }),
     problemVariant("volume_restore_pending", {}),
@@ -137,6 +138,8 @@ const statusSchema = z
      */
     stack: optional(text),
     problems: clusterProblemsSchema,
+    /** The names of the volumes whose data has no backup. That is no problem. Absent if there are none. */
+    volumesWithoutBackup: optional(z.array(text)),
     controllers: z.array(controllerStatusSchema),
   })
   .openapi("Status");

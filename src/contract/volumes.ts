@@ -171,6 +171,8 @@ const volumeSchema = z
     ),
     /** The volume's backup status. Absent if no backups were configured or requested. */
     backup: optional(volumeBackupSchema),
+    /** Set if a service writes data to the volume that davit could back up, and no backup of it is known. */
+    lacksBackup: optional(z.literal(true)),
     /** Names of the services that mount it. */
     services: optional(z.array(text)),
     /**

@@ -58,6 +58,7 @@ const KINDS: Readonly<Record<ClusterProblem["kind"], Coverage>> = {
   volume_backup_failed: { endedIn: "backups" },
   volume_backup_missing: { endedIn: "backups" },
   volume_backup_lacks_key: { endedIn: "backups" },
+  volume_backup_on_own_node: { endedIn: "backups" },
   volume_restore_pending: { endedIn: "backups" },
   volume_backup_overdue: { because: RETRIES },
   certificate_not_issued: { endedIn: "certificates" },

@@ -5,6 +5,8 @@ import type * as contract from "../../contract/backups.ts";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
+import { intendedConsistencyOf } from "../../core/backups/consistency.ts";
+import { backupOnOwnNode, restoredBackupOf } from "../../core/backups/protection.ts";
 import { missingBackupCause } from "../../core/backups/presence.ts";
 import { failureRemedy, obstacleRemedy, warningRemedy } from "../../core/commands/volumes/backup-remedies.ts";
 import { lacksRecoveryPassword } from "../../core/commands/volumes/backup-secrets.ts";
@@ -276,6 +278,8 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     ...(holdsOf(record ?? {}).some(({ cause }) => cause === "data_loss") && { hasShrunk: true as const }),
     ...(hasProtectedBackups(state, volume) && { hasProtectedBackups: true as const }),
     ...(record && existingBackupFields(state, record, repository)),
+    ...optionalField("intendedConsistency", intendedConsistencyOf(volume.backup)),
+    ...optionalField("onOwnNode", backupOnOwnNode(state, volume)),
     ...optionalField("cron", volume.backup?.schedule?.cron),
     ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: toIsoTime(dueTimes.backup.atMs) }),
     ...(run === undefined ? {} : { run: runView(run) }),
@@ -292,7 +296,11 @@ function existingBackupFields(state: State, record: VolumeBackup, repository: st
     const left = cause === "snapshot_gone" && absence?.kind === cause ? absence.newestLeft : undefined;
     return { missing: { cause, repository: usedSettings?.repository ?? "" }, ...lastBackupFields(left) };
   }
+  const restored = restoredBackupOf(record);
   return {
+    ...(restored && {
+      restoredFrom: { repository: restored.repository, snapshot: restored.snapshot, at: toIsoTime(restored.atMs) },
+    }),
     ...lastBackupFields(newerBackup?.repository === repository ? (newerBackup ?? lastBackup) : lastBackup),
     ...(lacksRecoveryPassword(record) && { lacksRecoveryPassword: true as const }),
     ...(lastVerification && { verifiedAt: toIsoTime(lastVerification.atMs) }),

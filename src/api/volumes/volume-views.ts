@@ -1,5 +1,7 @@
 // Builds the API views of volumes.
 
+import { deservesBackup } from "../../core/backups/protection.ts";
+import { knownBackupTime } from "../../core/backups/volume-backups.ts";
 import { volumeExists } from "../../core/facts/removed-volumes.ts";
 import {
   copiesWith,
@@ -34,7 +36,7 @@ import { jobsDelayingTransfer, transferOf } from "../../core/facts/volume-transf
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
-import type { Node, Volume } from "../../core/model/records.ts";
+import type { Node, Service, Volume } from "../../core/model/records.ts";
 import { findCluster, type State, type World } from "../../core/model/world.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
@@ -136,11 +138,21 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
     ...optionalField("outsidePaths", pin.outsidePaths),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
-    ...optionalField("backup", volumeBackupView(state, volume)),
+    ...backupFields(state, volume, services),
     services: [...services, ...servicesWithOldTasksUsing(state, volume, tasks)].map((service) => service.name).sort(),
     ...(formerServices.length > 0 && { formerServices: formerServices.map((service) => service.name).sort() }),
     index,
   };
+}
+
+function backupFields(
+  state: State,
+  volume: Volume,
+  services: readonly Service[],
+): Pick<VolumeView, "backup" | "lacksBackup"> {
+  const backup = volumeBackupView(state, volume);
+  const lacksBackup = knownBackupTime(backup) === undefined && deservesBackup(state, volume, services);
+  return { ...optionalField("backup", backup), ...(lacksBackup && { lacksBackup }) };
 }
 
 export function switchesWithField(

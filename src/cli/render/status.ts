@@ -8,6 +8,15 @@ import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
 import { formatAge } from "../../client/units.ts";
 
+/** More names would not fit on a line or two of a terminal. */
+const MAX_NAMED_VOLUMES = 8;
+
+export function renderVolumesWithoutBackup(names: readonly string[]): string {
+  const more = names.length - MAX_NAMED_VOLUMES;
+  const end = more > 0 ? `and ${more} more (--json names all)` : "(see davit help volume-backups)";
+  return toSingleLine(`volumes without a backup: ${names.slice(0, MAX_NAMED_VOLUMES).join(", ")} ${end}`);
+}
+
 export function renderProblems({ problems, stack }: StatusView, colorize: Colorize): string {
   const scope = stack === undefined ? "" : ` in stack ${stack}`;
   if (problems.length === 0) return colorize("good", `no problems${scope}`);

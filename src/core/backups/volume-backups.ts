@@ -192,3 +192,8 @@ export function ownsRepository(record: VolumeBackup, repository: string): boolea
 function isSameRepository(a: string, b: string): boolean {
   return a.replace(/\/+$/, "") === b.replace(/\/+$/, "");
 }
+
+/** Returns the time of the newest backup that is known to exist, even if another cluster has made it. */
+export function knownBackupTime(backup: VolumeBackupView | undefined): string | undefined {
+  return backup?.lastAt ?? backup?.restoredFrom?.at;
+}

@@ -29,6 +29,7 @@ export function volumeBackupProblems(volume: VolumeView, ageMsOf: AgeMsOf): read
     pendingRestoreProblem(volume, ageMsOf),
     missingBackupProblem(volume),
     recoveryKeyProblem(volume),
+    ownNodeProblem(volume),
     ...backupSettingsProblems(volume),
     ...backupProblems(volume),
   ].filter((details) => details !== undefined);
@@ -92,6 +93,22 @@ function recoveryKeyProblem({ name, backup }: VolumeView): ProblemDetails | unde
     summary: "has backups that the recovery key does not open yet",
     reason: "they need the secret volume_backup_password, which is lost with the last host unless you have a copy",
     remedy: `Run davit volume backup ${name}. From then on the recovery key opens all its backups in ${backup.repository}.`,
+  };
+}
+
+function ownNodeProblem({ name, backup }: VolumeView): ProblemDetails | undefined {
+  if (backup?.onOwnNode === undefined) return undefined;
+  const { node, repository, otherNode, isDeclared } = backup.onOwnNode;
+  const [backUp, place] = [`davit volume backup ${name}`, `${otherNode}:/srv/backups`];
+  const change = isDeclared
+    ? `Set x-davit.backup.repository to another place, such as ${place}, deploy, and run ${backUp}.`
+    : `Run ${backUp} --to ${place}.`;
+  return {
+    kind: "volume_backup_on_own_node",
+    severity: "warning",
+    summary: "has its backups on its own node",
+    reason: `its data and ${repository} are both on ${node}, so the loss of that host would take both`,
+    remedy: backup.repository === repository ? change : `Run ${backUp}.`,
   };
 }
 

@@ -41,7 +41,8 @@ export function backupStatus({ backup, transfer }: VolumeView): Status {
   if (obstacles !== undefined) return ["bad", "cannot be backed up"];
   const failure = failures?.find((candidate) => isUnresolvedFailure(candidate, backup));
   if (failure !== undefined) return ["bad", `${OPERATION_NOUNS[failure.kind]} failed`];
-  if (lastAt === undefined) return ["quiet", "no backup yet"];
+  if (lastAt === undefined) return ["quiet", backup.restoredFrom ? "restored from a backup" : "no backup yet"];
+  if (backup.onOwnNode !== undefined) return ["warn", "backed up on its own node"];
   return warnings === undefined ? ["good", "backed up"] : ["warn", "backed up with a warning"];
 }
 
@@ -65,7 +66,7 @@ export function progressOf({ backup, transfer }: VolumeView): OperationSummary |
   const detail =
     kind === "restore"
       ? "davit is downloading the backup. Until it has arrived, the volume keeps its current data."
-      : "The volume's services keep running.";
+      : `The volume's services ${kind === "backup" ? "may pause briefly" : "keep running"}.`;
   return { ...running(`The ${OPERATION_NOUNS[kind]} is running`, detail, message), at: since };
 }
 

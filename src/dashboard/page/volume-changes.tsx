@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
+import { consistencyWarning, newestOfOneMoment } from "../../core/backups/consistency.ts";
 import { promotionWarnings } from "../../core/facts/promotion-warnings.ts";
 import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
@@ -36,7 +37,7 @@ export function backupAction({ id: ref, name, nodes, driver, replaced, backup }:
   return {
     buttonLabel: "Back up now",
     subject: name,
-    effectText: `davit copies the volume to ${repository ?? "a repository, which later backups also use"}. Its services keep running.`,
+    effectText: `davit copies the volume to ${repository ?? "a repository, which later backups also use"}. Its services may pause briefly.`,
     successMessage: `The backup of ${name} has started`,
     fields: (
       <>
@@ -94,7 +95,7 @@ export function testRestoreAction({ id: ref, name, backup }: VolumeView): Dialog
     confirmLabel: "Test",
     subject: name,
     effectText:
-      "davit restores the newest backup beside the volume, compares the two, and deletes the copy. The volume does not change, but its disk needs space for the copy.",
+      "davit restores the newest backup beside the volume, compares the two, tries to start its services on the copy, and deletes the copy. The volume does not change, but its disk needs space for the copy.",
     successMessage: `The test restore of ${name} has started`,
     run: () => startOperation(ref, callApi("POST /v1/volumes/{ref}/backup/verify", { ref })),
   };
@@ -130,8 +131,11 @@ export function promoteAction(cluster: Cluster, volume: VolumeView): DialogActio
 export function restoreAction(
   cluster: Cluster,
   volume: VolumeView,
-  { id, at, bytes, isIncomplete }: SnapshotView,
+  snapshot: SnapshotView,
+  snapshots: readonly SnapshotView[],
 ): DialogAction {
+  const { id, at, bytes, isIncomplete } = snapshot;
+  const [warning, better] = [consistencyWarning(snapshot, snapshots, volume.backup), newestOfOneMoment(snapshots)];
   const { id: ref, name, nodes } = volume;
   const readyNodes = sortedByName(cluster.nodes.values()).flatMap((node) =>
     node.presence === "ready" ? node.name : [],
@@ -153,6 +157,11 @@ export function restoreAction(
           properties={{ Backup: id, "Made at": <DateTime at={at} />, Size: bytes !== undefined && formatBytes(bytes) }}
         />
         {isIncomplete && <p class="notice bad">This backup failed, and lacks the files that could not be read.</p>}
+        {warning && (
+          <p class="notice warn">
+            Note that {warning}. {better && `The newest backup of one moment is ${better.id}.`}
+          </p>
+        )}
         <p>davit downloads the backup first. {describeRestart(volume)}</p>
         {nodes.length > 0 && (
           <p>

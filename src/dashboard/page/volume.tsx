@@ -2,6 +2,8 @@
 
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
+import { consistencyLabel } from "../../core/backups/consistency.ts";
+import { knownBackupTime } from "../../core/backups/volume-backups.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { EventView } from "../../contract/system.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
@@ -83,6 +85,7 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
 function VolumeDetails({ cluster, volume }: VolumeProps): VNode {
   const { nodes, services = [], replaced, replicas, backup } = volume;
   const mountingServices = sortedByName(cluster.services.values()).filter(({ name }) => services.includes(name));
+  const started = backup?.startedServices?.join(", ") ?? "";
   const time = (at: string | undefined): VNode | false => at !== undefined && <RelativeTime at={at} />;
   return (
     <DefinitionList
@@ -106,9 +109,13 @@ function VolumeDetails({ cluster, volume }: VolumeProps): VNode {
         ),
         "Second copy": renderSecondCopy(volume),
         Repository: backup?.repository,
-        "Last backup": time(backup?.lastAt),
+        "Last backup": time(knownBackupTime(backup)),
+        "It shows": backup?.lastAt !== undefined && consistencyLabel(backup),
+        "Its pause": backup?.pauseMs !== undefined && `${backup.pauseMs} ms`,
         "Next backup": time(backup?.nextAt),
         "Last successful test": time(backup?.verifiedAt),
+        "Result of that test":
+          backup?.verifiedAt !== undefined && (started === "" ? "files restored" : `started ${started}`),
       }}
     />
   );
@@ -209,8 +216,9 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
         Age: ({ at }) => <RelativeTime at={at} />,
         ID: ({ id }) => <code>{id}</code>,
         Size: ({ bytes }) => (bytes === undefined ? "unknown" : formatBytes(bytes)),
+        Shows: consistencyLabel,
         Actions: (snapshot) =>
-          mayStartOperation(volume) && <DialogActionButton action={restoreAction(cluster, volume, snapshot)} />,
+          mayStartOperation(volume) && <DialogActionButton action={restoreAction(cluster, volume, snapshot, value)} />,
       }}
     />
   );

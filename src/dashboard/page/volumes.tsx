@@ -1,6 +1,7 @@
 // Renders the two lists of volumes: where their data is, and the state of their backups.
 
 import type { VNode } from "preact";
+import { knownBackupTime } from "../../core/backups/volume-backups.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { backupStatus } from "../model/backups.ts";
@@ -86,7 +87,7 @@ export function Backups({ cluster }: PageProps): VNode {
         columns={{
           Volume: ({ name }) => <Link page="volumes" name={name} />,
           State: (volume) => <Badge status={backupStatus(volume)} />,
-          "Last backup": ({ backup }) => <RelativeTime at={backup?.lastAt} />,
+          "Last backup": ({ backup }) => <RelativeTime at={knownBackupTime(backup)} />,
           Size: ({ backup }) => backup?.bytes !== undefined && formatBytes(backup.bytes),
           "Next backup": ({ backup }) =>
             backup?.nextAt === undefined ? "no schedule" : <RelativeTime at={backup.nextAt} />,

@@ -1,6 +1,9 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
 import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
+import { intendedConsistencyOf } from "../../backups/consistency.ts";
+import { localDataOf } from "../../facts/task-data.ts";
+import { deepEqual } from "../../model/canonical.ts";
 import { backupSettingsErrors } from "../../backups/settings-errors.ts";
 import { declaredVolumeName, nonTemplateVolumes } from "../../facts/per-replica-volumes.ts";
 import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
@@ -120,7 +123,20 @@ export function protectionWarnings(before: State, changes: readonly Change[], sp
       ...backupSettingsErrors(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
       ...globalBackupWarning(state, volume),
       ...unmountedWarning(state, volume),
-    ]);
+    ])
+    .concat(spec.services.flatMap((service) => differentMomentsWarning(service, spec)));
+}
+
+/** Only backups that are due together share a pause. */
+function differentMomentsWarning({ name, template }: ServiceSpec, { volumes }: StackSpec): readonly string[] {
+  const written = localDataOf(template.container).map(({ source }) => source);
+  const paused = volumes
+    .filter((volume) => written.includes(volume.name))
+    .filter(({ backup }) => backup !== undefined && intendedConsistencyOf(backup) === undefined);
+  if (paused.every(({ backup }) => deepEqual(backup?.schedule, paused[0]?.backup?.schedule))) return [];
+  return [
+    `${name}: the backups of ${paused.map((volume) => volume.name).join(", ")} show different moments. If their files must fit together, give them the same schedule`,
+  ];
 }
 
 /** A service that mounts `./data` by mistake gets another volume than `data`, without its protection. */
