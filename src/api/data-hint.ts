@@ -15,12 +15,14 @@ import { engineDownCondition, nodeName } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
 import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
 import { isOnlyReplicaLeft } from "../core/facts/volume-replicas.ts";
-import type { Node, Service, Task, Volume } from "../core/model/records.ts";
+import type { NodeId } from "../core/model/ids.ts";
+import type { Service, Task, Volume } from "../core/model/records.ts";
 import type { World, State } from "../core/model/world.ts";
 import { unavailableFolders } from "../core/place/place.ts";
-import { recoveryAdvice } from "../core/volumes/data-advice.ts";
+import { recoveryAdvice, type RecoveryContext } from "../core/volumes/data-advice.ts";
+import { knownBackupTime } from "../core/backups/volume-backups.ts";
 import { addDataHostCommand } from "../core/facts/add-again.ts";
-import { nodeForRestore } from "../core/volumes/restore-node.ts";
+import { planRecovery } from "../core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 import { earlierDataNodesOf } from "../core/facts/removed-volumes.ts";
 import { targetNodeProblem } from "../core/place/volume-move.ts";
@@ -79,7 +81,7 @@ function repairAdvice(state: State, pin: FolderPin): string {
     : `once ${name} is ready for tasks, run davit node activate ${name}`;
 }
 
-/** Returns the hints for all of these volumes whose data is unavailable, because each has its own copies and backups. */
+/** Returns the hints for all of these volumes whose data is unavailable. Those of one lost node share a hint. */
 export function unavailableVolumeHint(
   world: World,
   nowMs: number,
@@ -116,11 +118,18 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
   const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
   const ageMsOf = (time: string): number => nowMs - Date.parse(time);
-  const advice = recoveryAdvice(view, ageMsOf, { restoreNode: nodeForRestore(world, nowMs, id) });
-  const hints = dataNodesOf(pin).map((nodeId) => hintForNode(world, state.node.get(nodeId), volume, advice));
+  const options = recoveryOptionsOf(world, nowMs, id);
+  const advice = recoveryAdvice(view, ageMsOf, options);
+  const hasOtherData = options.group?.some(({ copy, backup }) => copy?.at ?? knownBackupTime(backup)) === true;
+  const hints = dataNodesOf(pin).map((nodeId) => hintForNode(world, nodeId, volume, { advice, hasOtherData }));
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
   if (isOnlyReplicaLeft(state, id)) return advice;
   return isDataMissing(pin) ? recoveryAdvice(view, ageMsOf, { node: view.nodes[0] }) : undefined;
+}
+
+export function recoveryOptionsOf(world: World, nowMs: number, volumeId: string): RecoveryContext {
+  const { volumes = [], ...target } = planRecovery(world, nowMs, volumeId) ?? {};
+  return { ...target, ...(volumes.length > 0 && { group: volumes.map((one) => volumeView(world.state, one)) }) };
 }
 
 /** Configuration would follow its services, so the hint is about the data that keeps one of them on its node. */
@@ -184,23 +193,29 @@ function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: re
   return recoveryAdvice(volumeView(state, volume), (time) => nowMs - Date.parse(time));
 }
 
-/** Returns the hint for a volume whose data is on this node, or undefined if the node is available. */
+/**
+ * Returns the hint for a volume whose data is on this node, or undefined if the node is available. `advice` says how to go
+ * on without the node. It comes first if a second copy or a backup is left (`hasOtherData`).
+ */
 function hintForNode(
   world: World,
-  node: Node | undefined,
+  nodeId: NodeId,
   volume: Volume,
-  adviceIfNodeIsGone: string,
+  { advice, hasOtherData }: { readonly advice: string; readonly hasOtherData: boolean },
 ): string | undefined {
+  const node = world.state.node.get(nodeId);
   if (node === undefined) {
     const command = addDataHostCommand(world.state, volume.id);
-    return command === undefined
-      ? adviceIfNodeIsGone
-      : `add the host again: ${command}. If it is gone for good, ${adviceIfNodeIsGone}`;
+    if (command === undefined) return advice;
+    return hasOtherData
+      ? `if the host is gone for good, ${advice}. To lose nothing, add the host again: ${command}`
+      : `add the host again: ${command}. If it is gone for good, ${advice}`;
   }
-  if (node.confirmedDeadAtMs !== undefined)
-    return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${adviceIfNodeIsGone}`;
-  if (world.presence.get(node.id) !== "ready")
-    return `bring the node back. If it is gone for good, ${adviceIfNodeIsGone}`;
+  if (node.confirmedDeadAtMs !== undefined) {
+    const ifBack = `${node.name} works again, run davit node activate ${node.name}`;
+    return hasOtherData ? `${advice}. If ${ifBack}` : `if ${ifBack}. Otherwise ${advice}`;
+  }
+  if (world.presence.get(node.id) !== "ready") return `bring the node back. If it is gone for good, ${advice}`;
   if (engineDownCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
   if (node.availability === "active") return undefined;
   return `run davit node activate ${node.name}, or move the data with davit volume move ${volume.name}`;

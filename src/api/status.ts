@@ -15,10 +15,9 @@ import { type ClusterViews, findProblems } from "../core/problems/find-problems.
 import { placementProblems } from "../core/problems/placement.ts";
 import { groupMissing } from "../core/problems/restore.ts";
 import { addDataHostCommand } from "../core/facts/add-again.ts";
-import { nodeForRestore } from "../core/volumes/restore-node.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { taskUnavailableVolumeHint } from "./data-hint.ts";
+import { recoveryOptionsOf, taskUnavailableVolumeHint } from "./data-hint.ts";
 import { certificateViews } from "./certificate-views.ts";
 import { visibleGrantViews } from "./grants.ts";
 import { jobViews } from "./jobs.ts";
@@ -36,7 +35,11 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
       const views = clusterViews(deps);
       const stack = allowedStackOf(deps, actor);
       const problems = problemsOf(deps, views).filter((problem) => isProblemVisible(problem, stack));
-      return stack === undefined ? { problems, controllers: views.controllers } : { stack, problems, controllers: [] };
+      const volumesWithoutBackup = views.volumes
+        .filter((volume) => volume.lacksBackup && (stack === undefined || matchesStack(stack, volume.stack)))
+        .map(({ name }) => name);
+      const found = { problems, ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }) };
+      return stack === undefined ? { ...found, controllers: views.controllers } : { stack, ...found, controllers: [] };
     },
     "DELETE /v1/restore-warnings": async ({ actor }) => {
       const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestoreWarnings());
@@ -106,7 +109,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     ageMsOf: (isoTime) => deps.backend.nowMs() - Date.parse(isoTime),
     removedNodeOptionsOf: (volumeId) => ({
       addHostCommand: addDataHostCommand(world.state, volumeId),
-      restoreNode: nodeForRestore(world, deps.backend.nowMs(), volumeId),
+      ...recoveryOptionsOf(world, deps.backend.nowMs(), volumeId),
     }),
     volumeWaitHintOf: (taskId) => taskUnavailableVolumeHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };

@@ -91,3 +91,4 @@ export function createCompleter(
 /** The arguments that most commands of nodes and of volumes take. */
 export const NODE_REF = singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames);
 export const VOLUME_REF = singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames);
+export const VOLUME_REFS = variadicRefArgument("VOLUME", "names or IDs", completeVolumeNames);

@@ -335,7 +335,7 @@ test("when the node with a service's data is confirmed dead, the hint suggests t
   );
 });
 
-test("when a dead node has two volumes of a service, the hint names the way out for each of them", () => {
+test("when a dead node has two volumes of a service, the hint names one command for both", () => {
   const model = new WorldModel();
   model.node("n1");
   const mounts = ["data", "dumps"].flatMap((volume) => {
@@ -347,7 +347,7 @@ test("when a dead node has two volumes of a service, the hint names the way out 
   const node = model.state.node.get("n1") ?? expect.fail("no node");
   model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
   model.run(12_000);
-  expect(problemIn(model)?.hint).toMatch(/davit volume forget data .*\. For dumps: .*davit volume forget dumps/);
+  expect(problemIn(model)?.hint).toMatch(/Otherwise run davit volume forget data dumps \([^.]*$/);
 });
 
 test("a service whose pushed image is missing is told to push it again", () => {

@@ -192,3 +192,28 @@ test.each(["service_degraded", "volume_node_removed"] as const)(
     expect(await client("GET /v1/volumes/{ref}", { ref: "shop_data" })).toMatchObject({ nodes: ["n2"] });
   },
 );
+
+test("the remedy for backups on the volume's own node makes one on another node", async () => {
+  const shop = await BackedUpShop.deploy({ repository: "n1:/srv/kept" });
+  await shop.run(BACK_UP);
+  expect((await problemOf(shop.serving, "volume_backup_on_own_node")).remedy).toContain("such as n2:/srv/backups");
+  const { volume } = shop.serving.backend.model.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "n2:/srv/backups" } });
+  await shop.expectRemedyEnds("volume_backup_on_own_node");
+  for (const { backup: _backup, ...rest } of volume.values()) volume.set(rest.id, rest);
+  await shop.run(`${BACK_UP} --to n1:/srv/kept`);
+  await shop.expectRemedyEnds("volume_backup_on_own_node");
+  expect(await shop.problemKinds()).toEqual([]);
+});
+
+test("the backup that a new cluster has restored counts, until the volume's data is given up", async () => {
+  const shop = await BackedUpShop.deploy();
+  shop.snapshots = [{ id: "01d0", atMs: shop.serving.backend.model.nowMs - 5 * HOUR_MS }];
+  await shop.work();
+  await shop.run("volume restore shop_data --yes");
+  expect(await shop.run("volume ls")).toMatch(/shop_db +5 h.* ago/);
+  expect(await shop.run("status")).not.toContain("without a backup");
+  shop.serving.backend.model.lose(asId("n1"));
+  await shop.run("volume forget shop_data");
+  expect((await shop.view()).restoredFrom).toBeUndefined();
+});

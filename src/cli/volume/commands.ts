@@ -16,12 +16,13 @@ import {
   printJson,
 } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
-import { completeVolumeNames, variadicRefArgument, VOLUME_REF } from "../refs.ts";
+import { VOLUME_REF, VOLUME_REFS } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge } from "../../client/units.ts";
-import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
+import { renderBackup, volumeBackup, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
+import { volumeRestore } from "./restore.ts";
 import { volumeUse } from "./use.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { warnIfLeavingHostData, warnOfUnmetConstraints } from "./node-change-warnings.ts";
@@ -192,7 +193,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
       "Deletes the data on all nodes. If a node is down, its data is deleted when it is back. The data of an external volume stays, unless a stack has created that volume.",
   },
   parameters: {
-    positional: variadicRefArgument("VOLUME", "names or IDs", completeVolumeNames),
+    positional: VOLUME_REFS,
     flags: {
       keepData: booleanFlag("remove the volume from davit, but keep its files on the nodes"),
       detach: WAIT_FLAGS.detach,
@@ -220,14 +221,14 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
  * davit volume forget VOLUME: abandons the volume's data on its current node, so that its services can start on another
  * node.
  */
-const volumeForget = buildCommand<{ readonly node?: string }, [string], CliContext>({
+const volumeForget = buildCommand<{ readonly node?: string }, string[], CliContext>({
   docs: {
     brief: "start the services of a volume without its data",
     fullDescription:
       "Use it if the node with the data does not come back. The services of the volume start on another node, with an EMPTY volume. The old data and the second copy stay on their hosts: davit volume use brings them back.",
   },
   parameters: {
-    positional: VOLUME_REF,
+    positional: VOLUME_REFS,
     flags: {
       node: stringFlag(
         "NODE",
@@ -235,7 +236,12 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
       ),
     },
   },
-  func: abandonData,
+  async func(flags, ...refs) {
+    const client = await this.client();
+    // A mistyped name must fail the command before it gives up any data.
+    for (const ref of refs) await client("GET /v1/volumes/{ref}", { ref });
+    for (const ref of refs) await abandonData.call(this, flags, ref);
+  },
 });
 
 /** davit volume adopt VOLUME --node NODE. Releases up to 0.2.0 offer this command only as `volume forget --node`. */

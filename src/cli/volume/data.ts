@@ -259,6 +259,15 @@ async function printOldCopies(
  */
 export async function waitForTransfer(
   context: CliContext,
+  volume: VolumeView,
+  flags: TransferWaitFlags,
+): Promise<boolean> {
+  return (await waitForData(context, volume, flags)) && (await waitForServicesOf(context, volume.id, flags));
+}
+
+/** Like `waitForTransfer`, but does not wait for the services. */
+export async function waitForData(
+  context: CliContext,
   { id, name }: VolumeView,
   flags: TransferWaitFlags,
 ): Promise<boolean> {
@@ -282,7 +291,7 @@ export async function waitForTransfer(
   const { transfer } = transferred;
   if (transfer !== undefined) throw timeoutError(name, transfer, flags.timeout ?? Infinity);
   await printTransferOutcome(context, id);
-  return await waitForServicesOf(context, id, flags);
+  return true;
 }
 
 /** Waits until the volume's services run with its present data. Returns false after Ctrl-C. */

@@ -35,7 +35,9 @@ export function restoreDataWarnings(
     const isOfOtherReplica = replica !== undefined && other.replica !== undefined && other.replica !== replica;
     const nodes = [...(other.tiedTo ?? other.nodes), ...(other.removedNodes ?? [])];
     if (other.id === volume.id || service === undefined || isOfOtherReplica) return [];
-    if (nodes.length === 0 || nodes.includes(node)) return [];
+    const hasOnlySentFiles =
+      other.folder !== undefined && (other.lacksBackup ?? other.backup ?? other.copy) === undefined;
+    if (nodes.length === 0 || nodes.includes(node) || hasOnlySentFiles) return [];
     const copyNote = other.copy?.at === undefined ? "" : `. Its second copy on ${other.copy.node} becomes old data`;
     return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too${copyNote}`;
   });

@@ -7,15 +7,12 @@ import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
 import { KEPT_COPY_WARNING_MS } from "../volumes/data-risk.ts";
 import { commandToBringBack } from "../volumes/same-moment.ts";
-import { type AgeMsOf, otherVolumesCaveat, recoveryAdvice } from "../volumes/data-advice.ts";
+import { type AgeMsOf, otherVolumesCaveat, recoveryAdvice, type RecoveryContext } from "../volumes/data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { volumeBackupProblems } from "./volume-backups.ts";
 
 /** The ways to go on if a volume's node was removed. */
-export type RemovedNodeOptions = {
-  readonly addHostCommand?: string | undefined;
-  readonly restoreNode?: string | undefined;
-};
+export type RemovedNodeOptions = RecoveryContext & { readonly addHostCommand?: string | undefined };
 
 export function volumeProblems(
   volume: VolumeView,
@@ -187,14 +184,14 @@ function unplacedReplicaRemedy(volume: VolumeView, allVolumes: readonly VolumeVi
 function removedNodeProblem(
   volume: VolumeView,
   ageMsOf: AgeMsOf,
-  { addHostCommand, restoreNode }: RemovedNodeOptions,
+  { addHostCommand, ...context }: RemovedNodeOptions,
 ): ProblemDetails | undefined {
   const { name, removedNodes: nodes = [], replaced, services = [] } = volume;
   if (nodes.length === 0) return undefined;
   const advice =
     replaced !== undefined && services.length === 0
       ? `run davit volume rm ${name} --keep-data: it holds only old data of ${replaced.volume}`
-      : recoveryAdvice(volume, ageMsOf, { restoreNode });
+      : recoveryAdvice(volume, ageMsOf, context);
   return {
     kind: "volume_node_removed",
     severity: "warning",

@@ -3,6 +3,8 @@
 // that can be reached is recommended. The others follow as alternatives, and an empty volume comes last. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
+import { knownBackupTime } from "../backups/volume-backups.ts";
+import { compareBy } from "../model/compare.ts";
 import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 import { commandToBringBack } from "./same-moment.ts";
@@ -21,69 +23,136 @@ type RecoveryOption = {
   readonly isPoorChoice: boolean;
 };
 
-type RecoveryNodes = {
+export type RecoveryContext = {
   /** The volume's node, if it works and only the data is gone. */
   readonly node?: string | undefined;
   /** Otherwise, the best node for a restore. Without one, the user chooses. */
   readonly restoreNode?: string | undefined;
+  /** Set if the services cannot run on any other node now. */
+  readonly isUnsuitable?: boolean;
+  /** All volumes that the services need from the lost node. Each command covers them all. */
+  readonly group?: readonly VolumeView[];
 };
 
+type FormatAge = (time: string) => string;
+
 /** Returns the advice as a phrase that begins with the word "run". */
-export function recoveryAdvice(
-  volume: VolumeView,
-  ageMsOf: AgeMsOf,
-  { node, restoreNode }: RecoveryNodes = {},
-): string {
-  const { name, copy, backup, oldOn = [], oldOnRemoved = [], lastUsed = [], emptyOn = [] } = volume;
-  const formatAge = (time: string): string =>
-    formatRoundedDuration(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
-  const copyOption = (command: string, copyNode: string, at: string | undefined, note: string): RecoveryOption => {
-    const isEmpty = emptyOn.includes(copyNode);
-    return {
-      text: `${command} (${note}${isEmpty ? ", but it is empty" : ""})`,
-      at,
-      isPoorChoice: isEmpty || oldOnRemoved.includes(copyNode),
-    };
-  };
-  const options: RecoveryOption[] = [];
-  if (copy?.at !== undefined) {
-    const note = `the second copy on ${copy.node}, ${formatAge(copy.at)} old${copy.isOfEarlierData === true ? ", from before the last import or restore" : ""}`;
-    const caveat =
-      copy.includesIntactVolumes === true ? "; the intact volumes of its services go back to that time too" : "";
-    options.push(copyOption(`davit volume promote ${name}`, copy.node, copy.at, note + caveat));
-  }
-  if (backup?.lastAt !== undefined || backup?.repository !== undefined) {
-    const note =
-      backup.lastAt === undefined
-        ? `if ${backup.repository} has a backup`
-        : `the last backup, ${formatAge(backup.lastAt)} old${backup.isOfEarlierData === true ? `, ${EARLIER_DATA_NOTE}` : ""}${node === undefined ? repositoryCaveat(volume, restoreNode) : ""}`;
-    const text = `${restoreCommand(volume, { node, restoreNode })} (${note})`;
-    options.push({
-      text,
-      at: backup.lastAt,
-      isPoorChoice: node === undefined && dataNodeWithRepository(volume) !== undefined,
-    });
-  }
-  for (const oldNode of oldOn.filter((one) => volume.oldOnReplaced?.includes(one) !== true)) {
-    const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
-    const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
-    const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
-    const firstStep = oldOnRemoved.includes(oldNode) ? "; first add its host again with davit node add" : "";
-    const note = `old data${lastUse}${comparison}${otherVolumesCaveat(volume, oldNode)}${firstStep}`;
-    options.push(copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, note));
-  }
-  const [best, ...others] = [...options, ...replacedDataOptions(volume, formatAge)]
+export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, context: RecoveryContext = {}): string {
+  const { node, group = [volume] } = context;
+  const formatAge: FormatAge = (time) => formatRoundedDuration(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
+  const [best, ...others] = [
+    ...promoteOptions(group, formatAge),
+    ...restoreOptions(group, context, formatAge),
+    ...oldCopyOptions(group, formatAge),
+    ...group.flatMap((one) => replacedDataOptions(one, formatAge)).slice(0, MAX_REPLACED_OPTIONS),
+  ]
     .toSorted((a, b) => Number(a.isPoorChoice) - Number(b.isPoorChoice) || (b.at ?? "").localeCompare(a.at ?? ""))
     .map(({ text }) => text);
-  const emptyCommand = node === undefined ? `davit volume forget ${name}` : `davit volume adopt ${name} --node ${node}`;
-  const emptyStart =
-    volume.folder === undefined ? "without their data" : `with only what was deployed of '${volume.folder}'`;
+  const emptyCommand =
+    node === undefined ? `davit volume forget ${namesOf(group)}` : `davit volume adopt ${volume.name} --node ${node}`;
+  const folder = group.length === 1 ? group[0]?.folder : undefined;
+  const emptyStart = folder === undefined ? "without their data" : `with only what was deployed of '${folder}'`;
   const alternatives = others.length === 0 ? "" : `. Only if you want different data, run ${others.join(", or ")}`;
   const advice =
     best === undefined
       ? `run ${emptyCommand} (the services then start ${emptyStart}: davit knows of no second copy, old data or backup)`
       : `run ${best}${alternatives}. As a last resort, run ${emptyCommand} (the services then start ${emptyStart})`;
-  return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
+  const unfinished = group.find(({ copy }) => copy !== undefined && copy.at === undefined);
+  return unfinished?.copy === undefined
+    ? advice
+    : `${advice}. ${unfinishedSyncAdvice(unfinished.name, unfinished.copy.node)}`;
+}
+
+function namesOf(volumes: readonly VolumeView[], separator = " "): string {
+  return volumes.map(({ name }) => name).join(separator);
+}
+
+/** `volumes` are those that have a copy on `node`. */
+function copyOption(
+  volumes: readonly VolumeView[],
+  node: string,
+  command: string,
+  note: string,
+): Omit<RecoveryOption, "at"> {
+  const isEmpty = volumes.every(({ emptyOn }) => emptyOn?.includes(node));
+  return {
+    text: `${command} (${note}${isEmpty ? ", but it is empty" : ""})`,
+    isPoorChoice: isEmpty || volumes.some(({ oldOnRemoved }) => oldOnRemoved?.includes(node)),
+  };
+}
+
+/** The promotion of one volume includes the others that were copied with it. */
+function promoteOptions(group: readonly VolumeView[], formatAge: FormatAge): readonly RecoveryOption[] {
+  const copied = group.filter(({ copy }) => copy?.at !== undefined);
+  const { name, copy } = copied[0] ?? {};
+  if (copy?.at === undefined) return [];
+  const others = copied.length > 1 ? `, also of ${namesOf(copied.slice(1), ", ")}` : "";
+  const note = `the second copy on ${copy.node}${others}, ${formatAge(copy.at)} old${copy.isOfEarlierData === true ? ", from before the last import or restore" : ""}`;
+  const caveat =
+    copy.includesIntactVolumes === true ? "; the intact volumes of its services go back to that time too" : "";
+  return [{ ...copyOption(copied, copy.node, `davit volume promote ${name}`, note + caveat), at: copy.at }];
+}
+
+function restoreOptions(
+  group: readonly VolumeView[],
+  context: RecoveryContext,
+  formatAge: FormatAge,
+): readonly RecoveryOption[] {
+  const { node, restoreNode = "NODE", isUnsuitable } = context;
+  const saved = group.filter(({ backup }) => (backup?.lastAt ?? backup?.repository) !== undefined);
+  // The oldest backup decides how much is lost.
+  const [oldest = saved[0]] = saved
+    .filter(({ backup }) => backup?.lastAt !== undefined)
+    .sort(compareBy(({ backup }) => backup?.lastAt ?? ""));
+  if (oldest?.backup === undefined) return [];
+  const { lastAt: at, repository } = oldest.backup;
+  const [caveat = ""] = node === undefined ? saved.flatMap((one) => repositoryCaveat(one, restoreNode) || []) : [];
+  const origin = saved.some(({ backup }) => backup?.isOfEarlierData) ? `, ${EARLIER_DATA_NOTE}` : "";
+  const note =
+    at === undefined
+      ? `if ${repository} has a backup`
+      : `the last ${saved.length === 1 ? "backup," : "backups, up to"} ${formatAge(at)} old${origin}${caveat}`;
+  const isPoorChoice = node === undefined && saved.some((one) => dataNodeWithRepository(one) !== undefined);
+  const unsaved = group.filter((one) => one !== oldest && knownBackupTime(one.backup) === undefined);
+  // A restore alone would leave volumes behind that have a second copy, or start them empty.
+  const afterPromotion = `davit volume promote ${oldest.name} and then davit volume restore ${oldest.name} (${note})`;
+  if (unsaved.some(({ copy }) => copy?.at !== undefined))
+    return [{ text: afterPromotion, at: undefined, isPoorChoice }];
+  if ((node ?? context.group) === undefined && oldest.copy?.at !== undefined && oldest.copy.includesOtherVolumes)
+    return [{ text: afterPromotion, at, isPoorChoice }];
+  const notes = [
+    note,
+    ...(unsaved.length === 0 ? [] : [`${namesOf(unsaved, ", ")} will be EMPTY, for lack of a backup`]),
+    ...(isUnsuitable === true
+      ? [`first let the services run on ${restoreNode}: check their constraints and reservations`]
+      : []),
+  ];
+  return [
+    {
+      text: `davit volume restore ${namesOf(group)} --node ${node ?? restoreNode} (${notes.join("; ")})`,
+      at,
+      isPoorChoice,
+    },
+  ];
+}
+
+/** Returns one option for each node, because the volumes of a service go back to their old data together. */
+function oldCopyOptions(group: readonly VolumeView[], formatAge: FormatAge): readonly RecoveryOption[] {
+  const nodesOf = ({ oldOn = [], oldOnReplaced = [] }: VolumeView): readonly string[] =>
+    oldOn.filter((node) => !oldOnReplaced.includes(node));
+  return group.flatMap((volume) =>
+    nodesOf(volume).flatMap((node) => {
+      const holders = group.filter((one) => nodesOf(one).includes(node));
+      if (holders[0] !== volume) return [];
+      const { name, backup, lastUsed = [], oldOnRemoved = [] } = volume;
+      const at = lastUsed.find((entry) => entry.node === node)?.at;
+      const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
+      const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
+      const firstStep = oldOnRemoved.includes(node) ? "; first add its host again with davit node add" : "";
+      const note = `old data${lastUse}${comparison}${otherVolumesCaveat(volume, node)}${firstStep}`;
+      return { ...copyOption(holders, node, `davit volume use ${name} --node ${node}`, note), at };
+    }),
+  );
 }
 
 /** Returns a clause to append to the advice to use an old copy, if other volumes would go back with it. */
@@ -92,19 +161,9 @@ export function otherVolumesCaveat({ switchesWith }: VolumeView, node: string): 
   return others === undefined ? "" : `; this also takes ${others.join(", ")} back to the data on ${node}`;
 }
 
-/** A restore to another node would leave the services' other volumes behind, so a promotion must bring those first. */
-function restoreCommand({ name, copy }: VolumeView, { node, restoreNode = "NODE" }: RecoveryNodes): string {
-  return node === undefined && copy?.at !== undefined && copy.includesOtherVolumes === true
-    ? `davit volume promote ${name} and then davit volume restore ${name}`
-    : `davit volume restore ${name} --node ${node ?? restoreNode}`;
-}
-
 /** These options have no time, because the data may be much older than its replacement. */
-function replacedDataOptions(
-  { replacedData = [] }: VolumeView,
-  formatAge: (time: string) => string,
-): readonly RecoveryOption[] {
-  return replacedData.slice(0, MAX_REPLACED_OPTIONS).map(({ name, node, at, sameMoment }) => {
+function replacedDataOptions({ replacedData = [] }: VolumeView, formatAge: FormatAge): readonly RecoveryOption[] {
+  return replacedData.map(({ name, node, at, sameMoment }) => {
     const caveat = name.endsWith("-unfinished") ? ", but files may be missing" : "";
     const text = `${commandToBringBack(name, sameMoment)} (old data on ${node}, set aside ${formatAge(at)} ago${caveat})`;
     return { text, at: undefined, isPoorChoice: false };
@@ -117,7 +176,7 @@ export function unfinishedSyncAdvice(volume: string, node: string): string {
 }
 
 /** Returns a warning if the backups may be stored on the same node as the volume's unavailable data. */
-function repositoryCaveat(volume: VolumeView, restoreNode = "NODE"): string {
+function repositoryCaveat(volume: VolumeView, restoreNode: string): string {
   const repository = volume.backup?.repository ?? "";
   if (repository.startsWith("/")) return `, if ${repository} is a share that ${restoreNode} has too`;
   const node = dataNodeWithRepository(volume);

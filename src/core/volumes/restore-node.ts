@@ -1,18 +1,54 @@
-// Chooses the node that the advice to restore a volume names, so that the command works when it is pasted. Pure.
+// Chooses the volumes and the node that the advice for lost data names, so that the command works when it is pasted.
+// Pure.
 
 import { volumeGroupOf } from "./volume-groups.ts";
+import { nodeWithBackups } from "../backups/protection.ts";
+import { backupRecordOf } from "../backups/volume-backups.ts";
+import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { dataNodesOf } from "../facts/copies.ts";
+import { isConfiguration } from "../facts/sent-files.ts";
+import { mainSiteNodes } from "../facts/sites.ts";
+import { byName } from "../model/compare.ts";
+import type { NodeId } from "../model/ids.ts";
+import type { Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { bestNodeFor } from "../place/volume-move.ts";
 
-/** Returns undefined if the volume's own node answers, if it has no backups, or if its services fit nowhere else. */
-export function nodeForRestore(world: World, nowMs: number, volumeId: string): string | undefined {
-  const { state, presence } = world;
+type RestoreTarget = {
+  readonly restoreNode?: string | undefined;
+  /** Set if the services can run on no other node now, not even on `restoreNode`. */
+  readonly isUnsuitable?: boolean;
+};
+
+/** `volumes` must all leave their node before their services start. Configuration follows by itself, and is left out. */
+export type Recovery = RestoreTarget & { readonly volumes: readonly Volume[] };
+
+/** Returns undefined if the volume's own node works. */
+export function planRecovery(world: World, nowMs: number, volumeId: string): Recovery | undefined {
+  const { state } = world;
   const volume = state.volume.get(volumeId);
   const [from] = dataNodesOf(state.volumePin.get(volumeId));
-  if (volume === undefined || from === undefined || presence.get(from) === "ready") return undefined;
-  if (volume.backup === undefined && !state.volumeBackup.has(volumeId)) return undefined;
-  const volumeIds = volumeGroupOf(state, volume, from).map(({ id }) => id);
-  const placement = bestNodeFor(world, nowMs, volumeIds, from);
-  return "nodeId" in placement ? state.node.get(placement.nodeId)?.name : undefined;
+  if (volume === undefined || from === undefined || isWorking(world, from)) return undefined;
+  const group = volumeGroupOf(state, volume, from);
+  const volumes = group.filter((one) => !isConfiguration(state, one) && volumeBlockReason(state, one) === undefined);
+  const mayHaveBackups = group.some(({ id, backup }) => backup !== undefined || state.volumeBackup.has(id));
+  return { volumes, ...(mayHaveBackups && restoreTargetOf(world, nowMs, group, from)) };
+}
+
+function isWorking({ state, presence }: World, id: NodeId): boolean {
+  return presence.get(id) === "ready" && state.node.get(id)?.confirmedDeadAtMs === undefined;
+}
+
+/** Prefers a node without the backups, because the next loss would otherwise take both. */
+function restoreTargetOf(world: World, nowMs: number, group: readonly Volume[], from: NodeId): RestoreTarget {
+  const { state } = world;
+  const ids = group.map(({ id }) => id);
+  const holders = new Set(ids.map((id) => nodeWithBackups(state, backupRecordOf(state, id))));
+  const apart = bestNodeFor(world, nowMs, ids, from, (id) => (holders.has(id) ? "it has the backups" : undefined));
+  const placement = "nodeId" in apart ? apart : bestNodeFor(world, nowMs, ids, from);
+  if ("nodeId" in placement) return { restoreNode: state.node.get(placement.nodeId)?.name };
+  const working = mainSiteNodes(state)
+    .filter(({ id, availability }) => availability === "active" && isWorking(world, id))
+    .sort(byName);
+  return { restoreNode: (working.find(({ id }) => !holders.has(id)) ?? working[0])?.name, isUnsuitable: true };
 }

@@ -92,6 +92,7 @@ test("after the loss of all hosts, the recovery key opens the backups, and they 
   );
   await cluster.coordinator.must(["secret", "create", "volume_backup_password", "-"], { stdin: key });
   await davit("volume", "restore", ...from, "--node", "n1", "--yes");
+  expect(await davit("volume", "ls")).toMatch(/shop_data .* ago/);
   await deployShop();
   expect(await lab.on("n1", `cat ${FILE}`)).toBe("paid");
   await davit("volume", "backup", "shop_data");

@@ -13,7 +13,7 @@ import type { Host } from "../world/host.ts";
 import type { DataOperator } from "./data-operator.ts";
 
 const COMMAND =
-  /davit (?:volume (promote|restore|use|forget|adopt|move) ([\w.-]*\w)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
+  /davit (?:volume (promote|restore|use|forget|adopt|move) ([\w.-]*\w(?:(?: (?!n\d)\w[\w.-]*)+(?= --node| \())?)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
 /** A command that davit has accepted this often has not helped, so the user goes on to the next one. */
 const MAX_REPEATS = 2;
 
@@ -72,7 +72,7 @@ export class AdviceFollower {
         // A restore of the coordinator undoes commands, so they count anew after it.
         const key = `${verb} ${name} ${host?.name} ${this.#operator.accepted.get("coordinator-restore")}`;
         const count = this.#acceptedCounts.get(key) ?? 0;
-        if (count >= MAX_REPEATS || !(await this.#run(verb, name, host))) continue;
+        if (count >= MAX_REPEATS || !(await this.#runForEach(verb, name, host))) continue;
         this.#acceptedCounts.set(key, count + 1);
         return;
       }
@@ -85,6 +85,13 @@ export class AdviceFollower {
     const volume = [...state.volume.values()].find((one) => one.name === name);
     const nodeId = volume && volumeReplicaOf(state, volume.id)?.nodeId;
     return nodes.some(({ id, isSupervised }) => id === nodeId && !isSupervised) && state.node.has(nodeId ?? "");
+  }
+
+  /** A volume that a restore leaves behind for lack of a backup gets its own hint afterwards. */
+  async #runForEach(verb: string | undefined, names = "", host?: Host): Promise<boolean> {
+    const results: boolean[] = [];
+    for (const name of names.split(" ")) results.push(await this.#run(verb, name, host));
+    return results.includes(true);
   }
 
   async #run(verb: string | undefined, name: string | undefined, host: Host | undefined): Promise<boolean> {
