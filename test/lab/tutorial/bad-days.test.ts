@@ -51,7 +51,7 @@ beforeAll(async () => {
   writeComposeFile({ copies: 2 });
   await davit("deploy");
   await sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id");
-  await davit("volume", "backup", "shop_dumps");
+  await davit("volume", "backup", "shop_data");
 });
 afterAll(async () => {
   laptop.close();
@@ -90,7 +90,7 @@ function writeComposeFile({ version = "v1", copies = 1, constraints = [] as read
   const db = {
     image: postgresImage,
     environment: { POSTGRES_DB: "app" },
-    volumes: ["data:/var/lib/postgresql/data", "dumps:/dumps"],
+    volumes: ["data:/var/lib/postgresql/data"],
     deploy: { placement: { constraints } },
     healthcheck: { test: "psql -h 127.0.0.1 -U postgres -l", interval: "2s", start_period: "1m" },
     "x-davit": { secret_env: { POSTGRES_PASSWORD: "db_password" } },
@@ -99,12 +99,8 @@ function writeComposeFile({ version = "v1", copies = 1, constraints = [] as read
     repository: repository(),
     ssh_key: "backup_key",
     keep: { daily: 7 },
-    before: "pg_dump -U postgres --clean --if-exists -f /dumps/app.sql app",
   };
-  const volumes = {
-    data: copies === 1 ? {} : { "x-davit": { copies, copy_every: "1m" } },
-    dumps: { "x-davit": { backup } },
-  };
+  const volumes = { data: { "x-davit": { backup, ...(copies > 1 && { copies, copy_every: "1m" }) } } };
   const secrets = { db_password: { file: "./db_password.txt" } };
   writeFileSync(join(folder(), "compose.yaml"), JSON.stringify({ services: { web, db }, volumes, secrets }));
 }
@@ -233,14 +229,14 @@ test("without a second copy, the backup brings back the rows that it has", async
   writeComposeFile();
   await davit("deploy");
   await waitUntil("the second copy is old data", WAIT_MS, async () => (await dataVolume()).copy === undefined);
-  await davit("volume", "prune", "shop_data", "shop_dumps", "--force", "--yes");
+  await davit("volume", "prune", "shop_data", "--force", "--yes");
   await addRows();
   const [node = ""] = (await dataVolume()).nodes;
   await untilProtected();
   await lose(node);
   const status = await type("davit status");
   console.log(status);
-  expect(status).toContain("davit volume restore shop_dumps");
+  expect(status).toContain("davit volume restore shop_data");
   expect(status).not.toMatch(/davit volume (promote|use)/);
   await follow("dataHasBackup", node);
   await expectShop(1100);
@@ -248,7 +244,7 @@ test("without a second copy, the backup brings back the rows that it has", async
 
 test("bare hosts and a new laptop get the shop back from its folder, the recovery key and the repository", async () => {
   await addRows();
-  await davit("volume", "backup", "shop_dumps");
+  await davit("volume", "backup", "shop_data");
   await lab.destroy(...hostsByNode.values());
   const lost = laptop;
   laptop = await newLaptop();
