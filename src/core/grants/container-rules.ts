@@ -2,6 +2,7 @@
 // itself, or only restricts the container. Any other setting is refused, or needs a grant, which is a permission that
 // an admin gives to the stack. Pure.
 
+import { addedCapabilities } from "../model/capabilities.ts";
 import { isServerlessFunction, stopTimeoutMs } from "../model/function.ts";
 import { grantOf } from "../model/grants.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
@@ -13,12 +14,6 @@ import type { StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
 import { isProgram } from "../model/program.ts";
 
-/** The capabilities that Docker gives every container. Compose files often drop all and add some back. */
-const DEFAULT_CAPABILITIES: ReadonlySet<string> = new Set(
-  "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT".split(
-    " ",
-  ),
-);
 /** The limits that give a process neither locked memory nor precedence over the processes of other containers. */
 const ORDINARY_ULIMITS = /^(nofile|nproc|core|stack|fsize|data|cpu|as|rss|locks)$/;
 const ORDINARY_TMPFS_OPTION = /^(rw|ro|(no)?exec|nosuid|nodev|(no|rel)atime|(size|mode|uid|gid|nr_inodes)=[\w%]+)$/;
@@ -203,10 +198,9 @@ const blockIoWeight = (weight: number): readonly RequiredGrant[] =>
   precedence("blkio_config", weight > DEFAULT_BLOCK_IO_WEIGHT);
 
 const runtimeRule = fields<RuntimeOptions>({
-  capAdd: each((text) => {
-    const name = text.toUpperCase().replace(/^CAP_/, "");
-    return DEFAULT_CAPABILITIES.has(name) ? [] : requireGrant(`adds the capability ${name}`, "capability", name);
-  }),
+  capAdd: each((text) =>
+    addedCapabilities([text]).flatMap((name) => requireGrant(`adds the capability ${name}`, "capability", name)),
+  ),
   capDrop: "allowed",
   privileged: (isSet) => (isSet ? requireGrant("is privileged", "privileged") : []),
   securityOpt: each((option) =>
