@@ -12,6 +12,7 @@ import { STATE_BACKUPS_FOLDER } from "../../src/core/model/state-backup.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
 import type { VoteStore } from "../../src/core/pair/vote-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
+import type { ContainerRequest } from "../../src/ports/container-engine.ts";
 import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
 import type { AgentIdentity, AgentPorts } from "./agent-ports.ts";
@@ -44,6 +45,7 @@ import { type Freezer, LightSleep, type RunningContainer } from "./sleep/light-s
 import { EngineOutageMonitor } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
 import { EngineWatch, type EngineListener } from "./tasks/engine-watch.ts";
+import { createContainer } from "./tasks/execute.ts";
 import { PortWatcher } from "./tasks/port-watcher.ts";
 import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
@@ -208,12 +210,12 @@ export class AgentCore implements SharedSessionState {
       clock: this.clock,
       log: this.log,
       tasks: () => this.assignments.tasks.values(),
-      readyContainerOf: (task) => this.#readyContainerOf(task),
+      readyContainerOf: (task) => this.readyContainerOf(task),
       reportWoken: (waiting) => this.sendFrame({ type: "activity", waiting, active: [] }),
     });
   }
 
-  #readyContainerOf({ taskId, address }: TaskAssignment): RunningContainer | undefined {
+  readyContainerOf({ taskId, address }: TaskAssignment): RunningContainer | undefined {
     const status = this.runs.all.get(taskId)?.status;
     const container = status?.healthy === true ? this.engineView.container(status.containerId ?? "") : undefined;
     return container?.state === "running" && container.pid !== undefined
@@ -221,9 +223,14 @@ export class AgentCore implements SharedSessionState {
       : undefined;
   }
 
+  /** Creates a container that belongs to no task, with the secrets and configs of one. The caller removes it. */
+  createUnmanagedContainer(request: ContainerRequest): Promise<string> {
+    return createContainer({ ...this.#ports, configs: this.#configs, secrets: this.#secrets }, request);
+  }
+
   #runningFunctions(): readonly RunningFunction[] {
     return [...this.assignments.tasks.values()].flatMap((task) => {
-      const container = isServerlessFunction(task.container) ? this.#readyContainerOf(task) : undefined;
+      const container = isServerlessFunction(task.container) ? this.readyContainerOf(task) : undefined;
       return container === undefined ? [] : [{ serviceId: task.serviceId, pid: container.pid }];
     });
   }

@@ -1,7 +1,7 @@
 // The agent's entry point: creates the adapters and timers and connects them to AgentCore. `davit agent` runs the
 // agent. `davit agent keygen` and `mesh-key` generate the node's keys, `join-mesh` stores an edge node's first mesh,
 // `dial` connects standard input and output to one of the agent's sockets, and `network-remove` removes davit's network
-// from the host.
+// from the host. `probe` runs one health check for the trial of a backup.
 
 import { chmodSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -92,6 +92,11 @@ import { StagedImages } from "./images/staged-images.ts";
 import { SentFilesStore } from "./volumes/sent-files/sent-files-store.ts";
 import { DataWatch } from "./volumes/data-watch.ts";
 import { removeLeftoverCopies } from "./volumes/moment/work-folder.ts";
+import { containerCounters } from "./host/usage.ts";
+import type { ProbeTarget } from "./plan/types.ts";
+import { isolatedProbes } from "./trial/isolated-probes.ts";
+import type { TrialPorts } from "./trial/start-service.ts";
+import { Trials } from "./trial/trials.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -122,6 +127,8 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         return 0;
       case "join-mesh":
         return await joinMesh(paths);
+      case "probe":
+        return await probeOnce(paths);
       case "dial":
         if (argv[1] === "join") return await dial(`${paths.runtimeDir}/join.sock`);
         if (argv[1] === "control") return await dial(`${paths.runtimeDir}/control.sock`);
@@ -150,6 +157,13 @@ async function joinMesh(paths: AgentPaths): Promise<number> {
   await assignStateToNode(disk, readNodeConfig(paths.configDir), createLog("agent"));
   const routes = await RoutesStore.load(disk, createHasher());
   await storeJoinedMesh(routes, `${paths.stateDir}/mesh`, (await Bun.stdin.json()) as MeshRoutes);
+  return 0;
+}
+
+/** Reads the target from standard input, and prints the result. */
+async function probeOnce({ engineSocket }: AgentPaths): Promise<number> {
+  const probes = createProbeRunner(new DockerEngine(engineSocket), createSystemClock());
+  await writeStdout(JSON.stringify(await probes.probe((await Bun.stdin.json()) as ProbeTarget)));
   return 0;
 }
 
@@ -185,13 +199,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
     core.accept(stream),
   );
-  const volumeOperationDeps = {
-    ...paths,
-    ...lowerPriorityOption(core),
-    volumes,
-    clock: core.clock,
-    clusterId: config.clusterId,
-  };
+  const volumeHost = { volumes, clock: core.clock, clusterId: config.clusterId };
+  const trials = createTrials(components, volumeHost, paths);
+  const volumeOperationDeps = { ...paths, ...lowerPriorityOption(core), ...volumeHost, trials };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const httpContext = { core, engine, ingress, images, folders, volumes, ...stores, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
@@ -211,6 +221,7 @@ async function serve(paths: AgentPaths): Promise<number> {
     core.log.warn("cannot give davit priority over containers", { reason: reasonOf(error) }),
   );
   imagePruner.start();
+  void trials.removeLeftovers();
   const diskRecovery = startDiskRecovery({
     clock: core.clock,
     log: core.log,
@@ -275,6 +286,22 @@ function volumePortsOf({
     sentFiles,
     dataWatch,
   };
+}
+
+function createTrials(
+  { core, engine, facts }: AgentComponents,
+  host: Pick<TrialPorts, "volumes" | "clock" | "clusterId">,
+  paths: AgentPaths,
+): Trials {
+  return new Trials({
+    ...host,
+    core,
+    engine,
+    probes: isolatedProbes(createProbeRunner(engine, host.clock), engine, runOnHost),
+    sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
+    readResources: () => readResources(facts, paths),
+    usedMemoryBytes: (container) => containerCounters("", container)?.memoryBytes ?? 0,
+  });
 }
 
 function createLogArchive({ stateDir, engineSocket }: AgentPaths): LogArchive {

@@ -1,5 +1,26 @@
 // Defines what an agent needs for the trial restore of a backup besides the snapshot, and what it answers. Data only.
 
-export type VerifyOptions = object;
+import type { TrialService } from "../model/verification.ts";
 
-export type VerifyResult = { readonly files: number; readonly bytes: number };
+export type VerifyOptions = {
+  /**
+   * The services that have started in an earlier trial. They get more time. Without this field nothing is started,
+   * because the coordinator of davit 0.4.0 would not read the result.
+   */
+  readonly startedBefore?: readonly string[];
+};
+
+/** `skipped` says nothing about the backup. `failed` means that the program has ended or has not become ready. */
+export type StartOutcome =
+  | { readonly kind: "started" }
+  | { readonly kind: "skipped"; readonly reason: string }
+  | { readonly kind: "failed"; readonly reason: string; readonly lastOutput: string };
+
+export type TrialStart = TrialService & StartOutcome;
+
+export type VerifyResult = {
+  readonly files: number;
+  readonly bytes: number;
+  /** One for each service with a task that writes to the volume. Agents of davit 0.4.0 or earlier leave it out. */
+  readonly starts?: readonly TrialStart[];
+};

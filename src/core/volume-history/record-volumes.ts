@@ -11,6 +11,7 @@ import { parseRepository } from "../model/backup-repository.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
+import { trialOfVolume } from "../model/verification.ts";
 import { volumeByName } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 import { copiesOf, isMissingOnNode } from "../volumes/inventory.ts";
@@ -58,6 +59,7 @@ export function recordUnknownVolumes(context: PinReconcileContext, nodes: readon
     // A volume that was created for an image's VOLUME instruction belongs to one task. If it had a record, it would
     // count as unused and could be pruned.
     if (name.startsWith(IMAGE_VOLUME_PREFIX)) continue;
+    if (trialOfVolume(name) !== undefined) continue;
     const [, templateName, slot] = PER_REPLICA_NAME.exec(name) ?? [];
     const template =
       templateName === undefined

@@ -1,8 +1,10 @@
-// Tests that the volumes which agents create for an image's VOLUME paths never become volumes of the cluster.
+// Tests that the volumes which agents create for an image's VOLUME paths, or for a trial restore, never become volumes
+// of the cluster.
 
 import { expect, test } from "vitest";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { IMAGE_VOLUME_PREFIX } from "../../../src/core/model/mounts.ts";
+import { trialName } from "../../../src/core/model/verification.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 test("a coordinator restore records unknown volumes but skips a task's image volume, so that `volume prune` cannot delete the image volume", async () => {
@@ -13,4 +15,12 @@ test("a coordinator restore records unknown volumes but skips a task's image vol
   cluster.disk("n1").put(`${IMAGE_VOLUME_PREFIX}shop_db.p97r.data`, ["c"], labels);
   await cluster.restore(cluster.backUp());
   expect([...cluster.shop.world.state.volume.values()].map(({ name }) => name).sort()).toEqual(["data", "newer"]);
+});
+
+test("a coordinator restore does not record the volume of a trial restore that is under way", async () => {
+  const cluster = new HistoryCluster();
+  await cluster.write("a");
+  cluster.disk("n1").put(trialName("v".repeat(25)), ["a"], { "davit.cluster": clusterOf(cluster.shop.world.state).id });
+  await cluster.restore(cluster.backUp());
+  expect([...cluster.shop.world.state.volume.values()].map(({ name }) => name)).toEqual(["data"]);
 });

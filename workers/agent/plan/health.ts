@@ -7,7 +7,7 @@ import { localDataOf } from "../../../src/core/facts/task-data.ts";
 import type { HealthSpec } from "../../../src/core/model/service-spec.ts";
 import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
 import { addressOf } from "./shared-network.ts";
-import type { PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
+import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /** Most checks pass sooner, and need no explanation. */
 const EXPLAIN_WAIT_AFTER_MS = 10_000;
@@ -83,7 +83,7 @@ export type Health =
  * once it has run for `settleMs`.
  */
 export function evaluateHealth(
-  input: PlanInput,
+  input: ReadinessInput,
   assignment: TaskAssignment,
   run: TaskRun,
   container: ObservedContainer,
@@ -108,7 +108,7 @@ export function evaluateHealth(
 }
 
 /** After a restart of the agent, a task keeps its status until there is a new result. */
-function healthBeforeResult({ nowMs }: PlanInput, { status }: TaskRun): Health {
+function healthBeforeResult({ nowMs }: ReadinessInput, { status }: TaskRun): Health {
   if (status.healthy !== undefined || status.reason !== "") return { kind: "pending" };
   const wakeAtMs = (status.startedAtMs ?? nowMs) + EXPLAIN_WAIT_AFTER_MS;
   return nowMs < wakeAtMs ? { kind: "pending", wakeAtMs } : { kind: "pending", reason: WAIT_REASON };
@@ -135,7 +135,7 @@ export function withCheckResult(run: TaskRun, health: Health): TaskRun {
   return output === undefined || output === probeAnswer ? run : { ...run, status: { ...status, probeAnswer: output } };
 }
 
-function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Health {
+function healthFromUptime(input: ReadinessInput, assignment: TaskAssignment, run: TaskRun): Health {
   const readyAtMs = (run.status.startedAtMs ?? input.nowMs) + assignment.settleMs;
   // If the wall clock was set back, the task must not stay pending for long.
   if (input.nowMs >= readyAtMs || readyAtMs > input.nowMs + assignment.settleMs) return { kind: "healthy" };

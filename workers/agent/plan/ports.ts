@@ -8,7 +8,7 @@ import { deepEqual } from "../../../src/core/model/canonical.ts";
 import type { PortReport } from "../../../src/core/model/records.ts";
 import { isLoopback, type ListeningSocket } from "../host/listening.ts";
 import { awaitedPorts, type Health } from "./health.ts";
-import type { ObservedContainer, PlanInput, PortScan, PortTarget, TaskRun } from "./types.ts";
+import type { ObservedContainer, ReadinessInput, PortScan, PortTarget, TaskRun } from "./types.ts";
 
 /**
  * How long a task waits for ports that it may never use. Some programs use fewer ports than are published, and many
@@ -32,7 +32,7 @@ type PortPlan = {
 
 /** Combines `health`, which does not depend on ports, with the last scan of the container's ports. */
 export function planPorts(
-  { portScanOf, nowMs }: PlanInput,
+  { portScanOf, nowMs }: ReadinessInput,
   assignment: TaskAssignment,
   run: TaskRun,
   container: ObservedContainer,

@@ -188,6 +188,9 @@ export type PlanInput = {
   readonly nowMs: number;
 };
 
+/** What decides whether a running container is ready. */
+export type ReadinessInput = Pick<PlanInput, "healthResults" | "portScanOf" | "nowMs">;
+
 /**
  * An action for the agent to execute. At most one operation per `resourceKey`
  * runs at a time. Each `pool` has its own concurrency limit; the pool `change` is for quick changes.

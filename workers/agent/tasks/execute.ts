@@ -226,8 +226,7 @@ async function runContainerOperation(
     case "create": {
       await flushRunRecords();
       const { name, labels } = operation.request;
-      const request = await withSecretVariables(context, await context.withCgroup(operation.request));
-      const containerId = await engine.createContainer(request, await prepareMounts(context, request));
+      const containerId = await createContainer(context, await context.withCgroup(operation.request));
       view.put({ id: containerId, name, labels, state: "created", imageId: "" });
       return { ok: true, containerId };
     }
@@ -287,9 +286,17 @@ function requireFolders(folders: StoredFolders | undefined): StoredFolders {
   return folders;
 }
 
+type CreateContext = Pick<ExecuteContext, "engine" | "configs" | "secrets" | "folders" | "containerNetwork">;
+
+/** Creates a container with its secrets and configs, which the node must have. Returns its ID. */
+export async function createContainer(context: CreateContext, given: ContainerRequest): Promise<string> {
+  const request = await withSecretVariables(context, given);
+  return await context.engine.createContainer(request, await prepareMounts(context, request));
+}
+
 /** Prepares the files that the container mounts. Returns their host paths, keyed by the path in the container. */
 async function prepareMounts(
-  { configs, secrets, folders, containerNetwork }: ExecuteContext,
+  { configs, secrets, folders, containerNetwork }: CreateContext,
   request: ContainerRequest,
 ): Promise<HostPathsByTarget> {
   const { task, main } = request;
@@ -308,7 +315,7 @@ async function prepareMounts(
 }
 
 /** Adds secret values as environment variables. The returned request is sent only to Docker and is not stored. */
-async function withSecretVariables({ secrets }: ExecuteContext, request: ContainerRequest): Promise<ContainerRequest> {
+async function withSecretVariables({ secrets }: CreateContext, request: ContainerRequest): Promise<ContainerRequest> {
   const { task } = request;
   const { secretEnv = [] } = task.container;
   if (secretEnv.length === 0) return request;

@@ -1,10 +1,25 @@
 // Defines what a volume operation gets from the agent: access to the host, and the streams of its request.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
+import type { TrialStart } from "../../../src/core/protocol/verify-calls.ts";
 import type { VolumeOperationName, VolumeRequest, VolumeResult } from "../../../src/core/protocol/volume-operations.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { ProgramObserver } from "./program.ts";
+
+export type StartRequest = {
+  readonly volume: string;
+  readonly restoredVolume: string;
+  readonly startedBefore: readonly string[];
+  readonly signal: AbortSignal;
+};
+
+export interface TrialRunner {
+  /** Runs a trial restore, whose volumes count as leftovers before and afterwards. */
+  during<Result>(name: string, run: () => Promise<Result>): Promise<Result>;
+  /** Tries one task of each service that writes to the volume. */
+  startServices(request: StartRequest): Promise<readonly TrialStart[]>;
+}
 
 export type VolumeOperationDeps = {
   readonly volumes: EngineVolumes;
@@ -16,6 +31,8 @@ export type VolumeOperationDeps = {
   readonly runtimeDir: string;
   /** Lowers the CPU and disk priority of a program. */
   readonly lowerPriority?: ProgramObserver;
+  /** Starts services on restored backups. Without it, a verification only compares files. */
+  readonly trials?: TrialRunner;
 };
 
 export type OperationContext = VolumeOperationDeps & {

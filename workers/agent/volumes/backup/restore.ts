@@ -6,8 +6,10 @@ import { basename, dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { VolumeId } from "../../../../src/core/model/ids.ts";
 import { stagingName } from "../../../../src/core/model/staging-volume.ts";
+import { trialName } from "../../../../src/core/model/verification.ts";
 import type { RestoreRequest } from "../../../../src/core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
+import type { VerifyOptions, VerifyResult } from "../../../../src/core/protocol/verify-calls.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
 import { CLOCK_TICK_MS } from "../flush.ts";
@@ -19,7 +21,6 @@ import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { applySqliteCopies } from "./sqlite-copies.ts";
 import { walk } from "./walk.ts";
-import type { VerifyResult } from "../../../../src/core/protocol/verify-calls.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;
@@ -47,11 +48,20 @@ export async function restoreSnapshot(restic: Restic, request: RestoreRequest): 
 }
 
 /** Rejects with `conflict` if the restored data differs from files that have not changed since the backup. */
-export async function verifySnapshot(restic: Restic, request: RestoreRequest): Promise<VerifyResult> {
-  const { host, access, signal } = restic;
-  const { volume, snapshot } = request;
+export function verifySnapshot(restic: Restic, request: RestoreRequest & VerifyOptions): Promise<VerifyResult> {
+  const name = trialName(restic.access.volumeId);
+  const verify = (): Promise<VerifyResult> => verifyIn(name, restic, request);
+  return restic.host.trials?.during(name, verify) ?? verify();
+}
+
+async function verifyIn(
+  tempVolume: string,
+  restic: Restic,
+  request: RestoreRequest & VerifyOptions,
+): Promise<VerifyResult> {
+  const { host, signal } = restic;
+  const { volume, snapshot, startedBefore } = request;
   const volumePath = await dataPathOf(restic.host, volume);
-  const tempVolume = `davit-trial-${access.volumeId}`;
   await host.volumes.remove(tempVolume);
   try {
     const { path: restoredPath } = await host.volumes.create(tempVolume, { "davit.cluster": host.clusterId });
@@ -64,7 +74,12 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
         `backup ${snapshot.id} differs from the volume in files that have not changed since: ${formatTruncatedList(differences)}. Make a new backup and verify it`,
       );
     const { files, bytes } = await measureFiles(restoredPath);
-    return { files, bytes };
+    if (startedBefore === undefined || host.trials === undefined) return { files, bytes };
+    // A database would start on an empty volume too.
+    if (files === 0) return { files, bytes, starts: [] };
+    await applySqliteCopies(restoredPath);
+    const starts = await host.trials.startServices({ volume, restoredVolume: tempVolume, startedBefore, signal });
+    return { files, bytes, starts };
   } finally {
     await host.volumes.remove(tempVolume);
   }
