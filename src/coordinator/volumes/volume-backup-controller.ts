@@ -75,9 +75,9 @@ import {
   recordRunFailure,
   recordWaitReason,
 } from "../../core/commands/volumes/backup-results.ts";
-import { recordVerification } from "../../core/commands/volumes/verification.ts";
 import { type MomentPlan, planMoment, settleMoment } from "../../core/backups/moments.ts";
 import { type ReadAtOneMoment, SharedMoments } from "./shared-moments.ts";
+import { recordVerification, verifyOptionsOf } from "../../core/commands/volumes/verification.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;
@@ -117,6 +117,8 @@ export class VolumeBackupController extends Controller {
   readonly #input: VolumeBackupControllerInput;
   /** The restores that a node is working on. Each is aborted when its run is cancelled or replaced. */
   readonly #restores = new Map<VolumeId, { readonly runId: string; readonly abort: AbortController }>();
+  /** The trial restores that are under way. A real restore aborts one, which may wait minutes for a program. */
+  readonly #trials = new Map<VolumeId, AbortController>();
   /** When each volume's last backup was last looked for. Only a changed result is stored. */
   readonly #listings = new Map<VolumeId, ListingAttempt>();
   readonly #moments = new SharedMoments();
@@ -133,6 +135,8 @@ export class VolumeBackupController extends Controller {
     if (startDue(queue.state).changes.length > 0) await queue.commit(startDue);
     for (const [id, { runId, abort }] of this.#restores)
       if (queue.state.volumeBackup.get(id)?.run?.id !== runId) abort.abort(new Error("the restore was cancelled"));
+    for (const [id, abort] of this.#trials)
+      if (queue.state.volumeBackup.get(id)?.run?.kind === "restore") abort.abort();
     this.#startRuns();
     this.#startChecks(nowMs);
     this.#startListings(nowMs);
@@ -303,6 +307,7 @@ export class VolumeBackupController extends Controller {
     const { queue, log, clock } = this.context;
     const abort = new AbortController();
     if (run.kind === "restore") this.#restores.set(id, { runId: run.id, abort });
+    if (run.kind === "verify") this.#trials.set(id, abort);
     try {
       if (readiness.kind !== "proceed") throw new DavitError("conflict", readiness.reason);
       // The wait is over. The error of a failed attempt stays until the next result.
@@ -320,6 +325,7 @@ export class VolumeBackupController extends Controller {
       return queue.state.volumeBackup.get(id)?.run?.id === run.id ? { reason } : undefined;
     } finally {
       this.#restores.delete(id);
+      this.#trials.delete(id);
     }
   }
 
@@ -334,7 +340,7 @@ export class VolumeBackupController extends Controller {
     }
     const target = await this.#findTargetToRead(readiness, run.source);
     if (run.kind === "verify") {
-      const verified = await restic.verify(target);
+      const verified = await restic.verify({ ...target, signal }, verifyOptionsOf(queue.state, id));
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }

@@ -14,7 +14,12 @@ import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote
 import { createToken } from "../../../src/core/commands/tokens.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { hasProtectedBackups } from "../../../src/core/backups/holds.ts";
-import { backUpVolume, cancelRestore, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
+import {
+  backUpVolume,
+  cancelRestore,
+  restoreVolume,
+  verifyBackup,
+} from "../../../src/core/commands/volumes/volume-backups.ts";
 import { completeTransfer, cancelTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
@@ -124,7 +129,8 @@ class Scenario {
           if ("path" in repository && this.repositories.has(repository.path)) return this.snapshots;
           throw new Error(this.listingError);
         },
-        verify: async () => ({ files: 1, bytes: 5 }),
+        verify: ({ signal }) =>
+          new Promise((_, reject) => signal?.addEventListener("abort", () => reject(new Error("aborted")))),
       },
     });
     queueMicrotask(() => part.start());
@@ -711,6 +717,17 @@ test("a volume backup reports the other nodes that have separate data of the vol
   );
   await story.backUp();
   expect(context.events.at(-1)?.message).toContain("only the data on n1, not the separate data on n2");
+});
+
+test("a restore does not wait for the end of a trial restore", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  await story.backUp();
+  shop.run(verifyBackup({ ref: "data", worldOf }));
+  await story.run();
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  await story.run();
+  expect([story.restoredSnapshot, story.record.lastFailures]).toEqual(["latest", undefined]);
 });
 
 test("cancelling a restore aborts its download, and a download that still completes replaces no data", async () => {
