@@ -255,7 +255,7 @@ describe("a failed update", () => {
         ["new code that has changed the data stays", "new", { changedPath: "/data/db" }, 2],
         ["new code that has left the data alone is rolled back", "new", {}, 1],
         ["the same code is rolled back even after a write", "old", { changedPath: "/data/db" }, 1],
-      ])("%s", async (_, code, dataCheck, version) => {
+      ])("after a crash of the new task, %s", async (_, code, dataCheck, version) => {
         const { deploy, report, write, service } = await deployed({ volumes: ["data:/data", mount] }, "web", {
           "code/app.ts": "old",
         });

@@ -192,7 +192,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "the advice for a deleted volume does not name its second copy",
     invariant: "D8",
-    in: "recoveryAdvice",
+    in: "promoteOptions",
     find: "copy?.at !== undefined",
     replace: "false",
     actions: ["delete outside davit", "backup"],
