@@ -188,6 +188,19 @@ test("an import rejects two archives that were compressed separately and then jo
   expect(cli.stderr).toContain("the input has several tar archives");
 });
 
+test("only the export that does not show one moment warns, even if the user's clock is ahead", async () => {
+  const { backend, client } = await serveShop();
+  const warnings = async (): Promise<string> => {
+    const cli = new Harness({ client, nowMs: backend.model.nowMs + 60_000 });
+    expect(await cli.run("volume", "export", "shop_data")).toBe(0);
+    return cli.stderr;
+  };
+  backend.liveReason = "a file changed";
+  expect(await warnings()).toContain("the archive of shop_data may not show one moment: a file changed");
+  backend.liveReason = undefined;
+  expect(await warnings()).toBe("");
+});
+
 test("a volume export that fails midway reports the reason", async () => {
   const { backend, client } = await serveShop();
   backend.archives.set("n1/shop_data", tarOf("seq 9000 > one").subarray(0, 5_000));

@@ -110,6 +110,8 @@ class FakeCluster {
   beforeListing: (node: string) => Promise<void> | void = () => undefined;
   /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
+  /** Why the archive of a volume does not show one moment. */
+  liveReason: string | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
   refuseMove: (targetNode: string) => void | Promise<void> = () => undefined;
   /** The backups of a volume. */
@@ -252,6 +254,7 @@ class FakeCluster {
     };
     const { archives } = this;
     const readFailure = (): DavitError | undefined => this.readFailure;
+    const liveReason = (): string | undefined => this.liveReason;
     return {
       joins: {
         join: async (request, report, _signal, actor, replacement) => {
@@ -334,6 +337,7 @@ class FakeCluster {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);
           const failure = readFailure();
           if (failure !== undefined) throw failure;
+          return liveReason();
         },
         importArchive: async (node, { name }, archive) => {
           archives.set(`${node.name}/${name}`, Buffer.concat(await Array.fromAsync(archive)));

@@ -19,6 +19,7 @@ import {
   waitUnlessDetached,
 } from "../wait.ts";
 import { warnIfTargetHasBackups, warnIfLeavingHostFolders } from "./node-change-warnings.ts";
+import type { EventView } from "../../contract/system.ts";
 
 const SOURCE_NODE_FLAG = stringFlag("NODE", "node to read the data from; needed if several nodes have data");
 const TARGET_NODE_FLAG = stringFlag(
@@ -52,15 +53,16 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
         hint: `write to a file: davit volume export ${ref} > data.tar`,
       });
     const client = await this.client();
+    const earlier = await lastExportEvent(this, ref, "volume.exported_live");
     const startedMs = this.nowMs();
     try {
       for await (const chunk of client.exportVolume(ref, flags)) await writeStdoutBytes(chunk);
     } catch (error) {
       throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
-    const live = await findExportEvent(this, ref, "volume.exported_live", startedMs);
-    if (live !== undefined)
-      printInfo(this, `warning: ${live}. If it has a database, stop the volume's services and export again`);
+    const live = await lastExportEvent(this, ref, "volume.exported_live");
+    if (live !== undefined && live.seq !== earlier?.seq)
+      printInfo(this, `warning: ${live.message}. If it has a database, stop the volume's services and export again`);
     const { outsidePaths } = await client("GET /v1/volumes/{ref}", { ref });
     if (outsidePaths !== undefined)
       printInfo(this, `warning: ${describeOutsidePaths(outsidePaths)}, so the archive lacks them`);
@@ -72,25 +74,17 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
  * can only abort the response and record the reason in an event.
  */
 async function findExportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
-  const message = await findExportEvent(context, ref, "volume.export_failed", sinceMs);
-  if (message === undefined) return undefined;
-  return new DavitError("unavailable", message, {
+  const event = await lastExportEvent(context, ref, "volume.export_failed");
+  if (event === undefined || Date.parse(event.at) < sinceMs) return undefined;
+  return new DavitError("unavailable", event.message, {
     hint: "do not use the archive: it is incomplete. Remove the cause, then export again",
   });
 }
 
-async function findExportEvent(
-  context: CliContext,
-  ref: string,
-  type: string,
-  sinceMs: number,
-): Promise<string | undefined> {
+async function lastExportEvent(context: CliContext, ref: string, type: string): Promise<EventView | undefined> {
   const client = await context.client();
   const { id } = await client("GET /v1/volumes/{ref}", { ref });
-  let message: string | undefined;
-  for await (const event of client.events({ past: true, type }))
-    if (event.subject.id === id && Date.parse(event.at) >= sinceMs) message = event.message;
-  return message;
+  return (await Array.fromAsync(client.events({ past: true, type }))).findLast(({ subject }) => subject.id === id);
 }
 
 export type TransferWaitFlags = { readonly detach: boolean; readonly timeout?: number | undefined };
