@@ -24,6 +24,7 @@ import { measureHealing, measureReplicas } from "./services.ts";
 import { measureStandby } from "./standby.ts";
 import { measureAgainstSwarm } from "./swarm.ts";
 import { measureTakeover } from "./takeover.ts";
+import { measureBackups } from "./backups.ts";
 import { measureVolumes } from "./volumes.ts";
 import { measureWaking } from "./waking.ts";
 import type { Row } from "./statistics.ts";
@@ -61,6 +62,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   takeover: measureTakeover,
   standby: measureStandby,
   volumes: inCluster(measureVolumes, 2),
+  backups: inCluster(measureBackups, 2),
   restore: inCluster(measureRestore, 10),
 };
 

@@ -44,6 +44,12 @@ service addresses and the published port, client and server share one core.`,
     method: "The data is random, in ten large and 2,000 small files. Speeds are those of the whole command.",
   },
   {
+    title: "Backups",
+    benchmarks: ["backups"],
+    method:
+      "PostgreSQL gets 200 transactions a second, and a checkpoint every 3 s. The disk has no reflinks, and the page cache holds all data. First backups include creating the repository on another node.",
+  },
+  {
     title: "Idle",
     benchmarks: ["idle", "idle-ten"],
     method: "Each run lasts 100 s. Memory is resident memory; more than half of it is pages of the program's file.",

@@ -1,5 +1,5 @@
-// Measures how fast `davit volume move` and `davit volume backup` transfer data to another node, compared with `tar |
-// ssh` between the same two hosts. A second baseline for backups is restic alone, with a repository on the local disk.
+// Measures how fast `davit volume move` transfers data to another node, compared with `tar | ssh` between the same two
+// hosts, and how much a second backup sends.
 
 import type { VolumeView } from "../src/contract/volumes.ts";
 import type { Cluster } from "../test/lab/cluster.ts";
@@ -22,10 +22,9 @@ const DATA = `/var/lib/docker/volumes/${VOLUME}/_data`;
 const SCRATCH_DIR = "/var/lib/docker/elsewhere";
 const FILL_SCRIPT = `cd ${DATA}; head -c ${LARGE_MB}MB /dev/urandom | split -b 100MB - large
 mkdir small; head -c ${SMALL_FILES * SMALL_KB}kB /dev/urandom | split -a 5 -b ${SMALL_KB}kB - small/file; sync -f .`;
-const RESTIC = `RESTIC_PASSWORD=bench restic --quiet --no-cache --repo ${SCRATCH_DIR}`;
 
 type Hosts = { readonly from: string; readonly to: string };
-type Run = Readonly<Record<"byHandMs" | "moveMs" | "backupMs" | "resticMs" | "secondMb", number>>;
+type Run = Readonly<Record<"byHandMs" | "moveMs" | "secondMb", number>>;
 
 export async function measureVolumes(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const { coordinator, lab } = cluster;
@@ -54,9 +53,7 @@ async function measureOnce(cluster: Cluster, run: number): Promise<Run> {
   const volume = (...words: readonly string[]): Promise<string> =>
     coordinator.must(["volume", ...words], { timeoutMs: 600_000 });
   const clear = (node: string): Promise<string> => lab.on(node, `rm -rf ${SCRATCH_DIR}; sync -f /var/lib/docker`);
-  const resticMs = await measureMs(() => lab.on(from, `${RESTIC} init && ${RESTIC} backup ${DATA}`));
-  await clear(from);
-  const backupMs = await measureMs(() => volume("backup", VOLUME, "--to", `${to}:${SCRATCH_DIR}/${run}`));
+  await volume("backup", VOLUME, "--to", `${to}:${SCRATCH_DIR}/${run}`);
   await lab.on(from, `dd if=/dev/urandom of=${DATA}/largeac bs=1MB count=${CHANGED_MB} seek=37 conv=notrunc`);
   const sentBefore = await sentMb(cluster, from);
   await volume("backup", VOLUME);
@@ -66,7 +63,7 @@ async function measureOnce(cluster: Cluster, run: number): Promise<Run> {
   await clear(to);
   const moveMs = await measureMs(() => volume("move", VOLUME, to));
   await volume("prune", "--force", "--yes");
-  return { byHandMs, moveMs, backupMs, resticMs, secondMb };
+  return { byHandMs, moveMs, secondMb };
 }
 
 async function measureMs(work: () => Promise<unknown>): Promise<number> {
@@ -87,19 +84,15 @@ function rowsOf(all: readonly Run[]): readonly Row[] {
     const speeds = all.map((run) => Math.round((TOTAL_MB / run[name]) * 1_000));
     return `${median(speeds)} MB/s [${Math.min(...speeds)} – ${Math.max(...speeds)}]`;
   };
-  const row = (what: string, name: keyof Run, more = ""): Row => {
-    const ratio = medianOf("byHandMs") / medianOf(name);
-    return {
-      what: `${what} of ${TOTAL_MB} MB`,
-      davit: `${speed(name)} (× ${ratio.toFixed(2)})`,
-      floor: `tar over ssh ${speed("byHandMs")}${more}`,
+  const ratio = medianOf("byHandMs") / medianOf("moveMs");
+  return [
+    {
+      what: `move of ${TOTAL_MB} MB`,
+      davit: `${speed("moveMs")} (× ${ratio.toFixed(2)})`,
+      floor: `tar over ssh ${speed("byHandMs")}`,
       target: `≥ ${MIN_RATIO} × tar over ssh`,
       holds: ratio >= MIN_RATIO,
-    };
-  };
-  return [
-    row("move", "moveMs"),
-    row("first backup", "backupMs", `; restic alone ${speed("resticMs")}`),
+    },
     {
       what: `second backup, ${CHANGED_MB} MB changed`,
       davit: `${medianOf("secondMb").toFixed(1)} MB sent`,

@@ -99,7 +99,7 @@ const REDIS: Database = {
 
 const SQLITE_CLIENT = ["sqlite3", "-bail", "/data/bank.db"];
 const SQLITE_BANK = sqlBank(`generate_series(1, ${ACCOUNTS})`);
-const SQLITE: Database = {
+export const SQLITE: Database = {
   ...SQLITE_BANK,
   name: "sqlite",
   folder: "/data",
