@@ -323,7 +323,7 @@ test("following the documentation's Compose file and commands restores rows that
   const { coordinator } = cluster;
   const manual = readFileSync(new URL("../../../docs/volume-backups.md", import.meta.url), "utf8");
   const blockAfter = (text: string): string => manual.split(`${text}\n\n`)[1]?.split("\n\n")[0] ?? expect.fail(text);
-  const stdin = blockAfter("## In the Compose file").replace(/postgres:\d+/, await pushPostgres(lab));
+  const stdin = blockAfter("Nothing is paused then.").replace(/postgres:\d+/, await pushPostgres(lab));
   await coordinator.must(["deploy", "-f", "-", "--name", "shop"], { stdin, env: { DB_PASSWORD: "for-the-database" } });
   const sql = (query: string): Promise<string> =>
     coordinator.must(["service", "exec", "shop_db", "--", "psql", "-U", "postgres", "-Atc", query, "app"]);
