@@ -37,3 +37,16 @@ test("a volume that is emptied on its first day keeps its first backup", () => {
 test("an incomplete backup does not stand for its day", () => {
   expect(leftAfter([1, 30, 31, 50], 31)).toContain(30);
 });
+
+test("the last backup of one moment stays, however many live ones follow", () => {
+  const snapshots = (["moment", "moment", "live", "live", "live"] as const).map((consistency, month) => ({
+    id: `${month}.`,
+    atMs: month * 720 * HOUR_MS,
+    consistency,
+  }));
+  expect(
+    recentBackups(snapshots, "4.")
+      .map(({ id }) => id)
+      .toSorted(),
+  ).toEqual(["1.", "3.", "4."]);
+});
