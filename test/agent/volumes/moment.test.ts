@@ -192,6 +192,15 @@ test("without space for the copies there is no pause, and nothing is left", asyn
   expect(questions).toBe(1);
 });
 
+test("there is no moment if a file cannot be copied", async () => {
+  // The loopback interface has no speed, so reading this file fails.
+  write("mount --bind -o ro /sys/class/net/lo/speed a/large");
+  onTestFinished(() => void write("umount a/large"));
+  keepWriting();
+  const capture = await withMoment(context, { volumes: ["data"] }, async (result) => result);
+  expect(capture).toMatchObject({ kind: "impossible", reason: expect.stringContaining("error reading './a/large'") });
+});
+
 test("a capture that reaches its deadline gives the reason", async () => {
   const request = { volumes: ["data"], deadline: AbortSignal.abort(new Error("too slow")) };
   expect(await withMoment(context, request, async (capture) => capture)).toMatchObject({ reason: "too slow" });

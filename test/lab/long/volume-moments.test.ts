@@ -201,6 +201,23 @@ test("if the agent dies during the pause, the service goes on without it", async
   await expectBackupEndsWell();
 });
 
+test("a program without a container is paused too, and goes on if the agent dies", async () => {
+  const command = ["sh", "-c", "while sleep 0.01; do echo >> /data/a; echo >> /data/z; done"];
+  await deploy("bare", counter({ image: undefined, entrypoint: undefined, command, "x-davit": { program: true } }));
+  const untilItWrites = async (): Promise<void> => {
+    const size = () => lab.on("n1", `stat -c %s ${dataPath()}/z`);
+    const before = await size();
+    await waitUntil("it writes on", 60_000, async () => (await size()) !== before);
+  };
+  expect(await backUp()).toMatch(ONE_PAUSE);
+  await untilItWrites();
+  await catchPause();
+  await lab.on("n1", "systemctl kill --signal=KILL davit-agent; systemctl stop davit-agent");
+  await untilItWrites();
+  await lab.on("n1", "touch /run/go; systemctl start davit-agent");
+  await cluster.coordinator.untilConnected();
+});
+
 test("a snapshot whose check was interrupted does not claim one moment", async () => {
   await deploy("unchecked");
   await runBefore("restic", " backup ", '/usr/bin/restic "$@"; rm $0; touch /run/caught; sleep 600');

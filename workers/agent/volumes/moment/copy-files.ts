@@ -89,7 +89,8 @@ async function runCopy(
     cwd: dataPath,
     input: pathInput(files.map(({ path }) => path)),
     untrustedFolders: [dataPath, folder],
-    ignoreError: (line) => isHarmlessFileError(line, false),
+    // An open file cannot vanish, so an error while it is read comes from the disk.
+    ignoreError: (line) => !line.startsWith("cp: error ") && isHarmlessFileError(line, false),
   });
   if (result.stderrLines.length > 0 || ![0, EXIT_PROGRAM_FAILED].includes(result.exitCode))
     throw programError("cannot copy the files that change", result);

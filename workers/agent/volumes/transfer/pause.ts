@@ -4,6 +4,8 @@
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
+import { isHolder } from "../../program/holder.ts";
+import { unitNames } from "../../program/units.ts";
 import { takeTurn } from "../container-turns.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow, runProgram } from "../program.ts";
@@ -22,6 +24,8 @@ export type Pause = {
   readonly end: () => Promise<{ readonly wasUnbroken: boolean; readonly durationMs?: number }>;
 };
 
+/** `slices` have the processes of programs, which run outside of their containers. */
+type PauseRequest = Omit<Pause, "end"> & { readonly slices: readonly string[]; readonly limitMs: number };
 type ListContainers = () => Promise<readonly MountingContainer[]>;
 
 /** The function that ends each pause, by the name of its timer, until that pause begins to end. */
@@ -46,13 +50,15 @@ export async function pause(clock: Clock, list: ListContainers, limitMs: number)
   const timer = `davit-unpause-${randomUUID()}`;
   const endTurn = await takeTurn(clock, idsOf(await list(), ["running", "paused"]), limitMs + RESUME_GRACE_MS);
   try {
-    const containerIds = idsOf(await list(), ["running"]);
+    const containers = await list();
+    const containerIds = idsOf(containers, ["running"]);
     const paused = { containerIds, timer };
     if (containerIds.length === 0) {
       endTurn();
       return { ...paused, end: async () => ({ wasUnbroken: await resume(list, paused) }) };
     }
-    const end = await startPause(clock, { ...paused, limitMs }, endTurn);
+    const slices = idsOf(containers.filter(isHolder), ["running"]).map((id) => unitNames(id).slice);
+    const end = await startPause(clock, { ...paused, slices, limitMs }, endTurn);
     return { ...paused, end: async () => ({ wasUnbroken: await resume(list, paused), durationMs: await end() }) };
   } catch (error) {
     endTurn();
@@ -63,7 +69,7 @@ export async function pause(clock: Clock, list: ListContainers, limitMs: number)
 /** Returns a function that ends the pause and returns its duration. A systemd timer ends it even if the agent fails. */
 async function startPause(
   clock: Clock,
-  { containerIds, timer, limitMs }: Omit<Pause, "end"> & { readonly limitMs: number },
+  { containerIds, timer, slices, limitMs }: PauseRequest,
   endTurn: () => void,
 ): Promise<() => Promise<number>> {
   const containers = await Promise.all(containerIds.map((id) => preparePause(clock, id)));
@@ -74,13 +80,17 @@ async function startPause(
     "--quiet",
     "--collect",
     ...schedule,
+    ...slices.map((slice) => `--property=ExecStartPre=-${signalArgv(slice, "CONT").join(" ")}`),
     "docker",
     "unpause",
     ...containerIds,
   ]);
   const startedMs = clock.bootMs();
   const endPause = async (): Promise<number> => {
-    const results = await Promise.all(containers.map(unpause));
+    const results = await Promise.all([
+      ...containers.map(unpause),
+      ...slices.map(async (slice) => (await runProgram(signalArgv(slice, "CONT"))).exitCode === 0),
+    ]);
     const durationMs = Math.ceil(clock.bootMs() - startedMs);
     if (results.every(Boolean)) await runProgram(["systemctl", "stop", `${timer}.timer`]);
     return durationMs;
@@ -91,7 +101,11 @@ async function startPause(
     pauseEnds.delete(timer);
     return (ending ??= endPause().finally(endTurn));
   };
-  const paused = runProgramOrThrow(errorPrefix, ["docker", "pause", ...containerIds]);
+  const begin = async (): Promise<void> => {
+    for (const slice of slices) await runProgramOrThrow(errorPrefix, signalArgv(slice, "STOP"));
+    await runProgramOrThrow(errorPrefix, ["docker", "pause", ...containerIds]);
+  };
+  const paused = begin();
   // The timer's own `docker unpause` hangs if the pause has caught the start of a command.
   const limit = clock.after(limitMs, () => void paused.then(end, end));
   pauseEnds.set(timer, end);
@@ -100,6 +114,11 @@ async function startPause(
     throw error;
   });
   return end;
+}
+
+/** `systemctl freeze` would need cgroup v2. */
+function signalArgv(slice: string, signal: "STOP" | "CONT"): readonly string[] {
+  return ["systemctl", "kill", `--signal=${signal}`, slice];
 }
 
 /** Returns whether the pause has lasted until now. A container that has ended has run since, to handle its signal. */
