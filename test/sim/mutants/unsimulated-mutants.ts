@@ -64,11 +64,11 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "RECORD_FORMAT",
     find: "%i %C@ %y",
     replace: "0 %T@ %y",
-    test: { file: TRANSFERS, title: "two folders with equal-looking files swap names" },
+    test: { file: TRANSFERS, title: "the last pass of a volume move makes the copy identical" },
   },
   {
     name: "an export has zeros in place of what it could not read",
-    in: "exportArchive",
+    in: "writeArchive",
     find: "stderrLines.length === 0 &&",
     replace: "",
     test: { file: TRANSFERS, title: "a volume export fails if a file cannot be read" },

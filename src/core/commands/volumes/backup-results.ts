@@ -15,6 +15,7 @@ import { lastBackupWarnings } from "../../backups/holds.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { minUnchangedFilesOf } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
+import { optionalField } from "../../model/optional-field.ts";
 import type { Volume } from "../../model/records.ts";
 import type {
   BackupConsistency,
@@ -179,7 +180,7 @@ function lastBackupOf(
     ...(files === undefined ? {} : { files }),
     ...(isRewritten && { isRewritten }),
     ...(consistency && { consistency }),
-    ...(pauseMs === undefined ? {} : { pauseMs }),
+    ...optionalField("pauseMs", pauseMs),
     ...(futilePauses && { futilePauses }),
     ...(origin && { origin }),
     ...(repositoryNodeId && { repositoryNodeId }),
