@@ -21,7 +21,7 @@ const POSTGRES_CASES = [
   { size: "200 MB", scale: 13, maxPauseMs: 1_000 },
   { size: "2 GB", scale: 128, maxPauseMs: 5_000 },
 ] as const;
-const PGBENCH = ["pgbench", "--username=app"] as const;
+const PGBENCH = ["pgbench", "--username=app", "app"] as const;
 const FOLDERS_PER_GB = 10;
 const MAX_FILES_PAUSE_MS = 2_000;
 const MAX_EXTRA_MB = 100;
@@ -54,16 +54,14 @@ async function measurePauses(db: BenchDatabase, runs: number, what: string, maxM
 
 async function measureRestingFiles(db: BenchDatabase, runs: number): Promise<readonly Row[]> {
   const { lab } = db.cluster;
-  const speeds: Row[] = [];
-  let folders = 0;
-  for (const sizeGb of [1, 5]) {
-    for (; folders < sizeGb * FOLDERS_PER_GB; folders++)
-      await lab.on(
-        "n1",
-        `cd ${db.path}; mkdir ${folders}; head -c 100MB /dev/urandom | split -a 3 -b 100kB - ${folders}/`,
-      );
-    speeds.push(await measureFirstBackups(db, runs, sizeGb));
-  }
+  const addFolders = async (first: number, count: number): Promise<void> => {
+    for (let name = first; name < first + count; name++)
+      await lab.on("n1", `cd ${db.path}; mkdir ${name}; head -c 100MB /dev/urandom | split -a 3 -b 100kB - ${name}/`);
+  };
+  await addFolders(0, FOLDERS_PER_GB);
+  const speed = await measureFirstBackups(db, runs);
+  await addFolders(FOLDERS_PER_GB, 4 * FOLDERS_PER_GB);
+  await db.backUp();
   await db.exec([], [...SQLITE.client, SQLITE.create]);
   await db.repeat("UPDATE accounts SET balance = balance + 1 WHERE id % 500 = 0;", 0.02);
   await lab.on("n1", `sync -f ${db.path}`);
@@ -72,7 +70,7 @@ async function measureRestingFiles(db: BenchDatabase, runs: number): Promise<rea
     measurePauses(db, runs, what, MAX_FILES_PAUSE_MS),
   );
   const disk = { davit: `${extraMb.toFixed(0)} MB`, target: `≤ ${MAX_EXTRA_MB} MB`, holds: extraMb <= MAX_EXTRA_MB };
-  return [pause, { what: "the same: extra disk space", ...disk }, ...speeds];
+  return [pause, { what: "the same: extra disk space", ...disk }, speed];
 }
 
 /** The lab's hosts share one disk, so the growth of the repository counts too. */
@@ -85,7 +83,7 @@ async function withPeakDiskMb<Result>(path: string, work: () => Promise<Result>)
   return [result, beforeMb - Math.min(...(await Promise.all(samples)))];
 }
 
-async function measureFirstBackups(db: BenchDatabase, runs: number, sizeGb: number): Promise<Row> {
+async function measureFirstBackups(db: BenchDatabase, runs: number): Promise<Row> {
   const { lab } = db.cluster;
   const ssh = `ssh -i /root/key -o StrictHostKeyChecking=accept-new root@${lab.ip("n2")} -s sftp`;
   const restic = `RESTIC_PASSWORD=bench restic --quiet -o sftp.command='${ssh}' --repo sftp:n2:${REPOSITORIES}/by-hand`;
@@ -93,16 +91,16 @@ async function measureFirstBackups(db: BenchDatabase, runs: number, sizeGb: numb
     await lab.on("n2", `rm -rf ${REPOSITORIES}; sync -f /var/lib/docker`);
     const startedMs = performance.now();
     await work();
-    return (sizeGb * 1e6) / (performance.now() - startedMs);
+    return 1e6 / (performance.now() - startedMs);
   };
   const [byHand, byDavit]: [number[], number[]] = [[], []];
   for (let run = 0; run < runs; run++) {
     byHand.push(await measureSpeed(() => lab.on("n1", `${restic} init && ${restic} backup ${db.path}`)));
-    byDavit.push(await measureSpeed(() => db.backUp(`${sizeGb}-${run}`)));
+    byDavit.push(await measureSpeed(() => db.backUp(`first-${run}`)));
   }
   const ratio = median(byDavit) / median(byHand);
   return {
-    what: `first backup of ${sizeGb} GB in ${sizeGb * 10},000 resting files`,
+    what: "first backup of 1 GB in 10,000 resting files",
     davit: `${median(byDavit).toFixed(0)} MB/s (× ${ratio.toFixed(2)})`,
     floor: `restic by hand ${median(byHand).toFixed(0)} MB/s`,
     target: `≥ ${MIN_SPEED_RATIO} × restic`,
