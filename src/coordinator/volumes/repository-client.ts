@@ -57,6 +57,8 @@ export type BackupTarget = {
         readonly otherRepository?: string | undefined;
       })
     | undefined;
+  /** True if this backup has just created the repository, which thus has no snapshots and only one password. */
+  readonly isNew?: boolean | undefined;
   readonly failedBackups?: FailedBackups;
   /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
   readonly hasOldAgent?: boolean;
@@ -77,8 +79,8 @@ export type RepositoryClient = {
   readonly installRestic: (node: Node) => Promise<void>;
   /** Rejects with `unavailable` if the node lacks restic. All other operations install it. */
   readonly requireInstalled: (node: Node) => Promise<void>;
-  /** Creates the repository with this format version, unless it exists. */
-  readonly init: (target: BackupTarget, format: number) => Promise<void>;
+  /** Creates the repository with this format version, unless it exists. Returns true if it is known to be new. */
+  readonly init: (target: BackupTarget, format: number) => Promise<boolean>;
   readonly run: RunRestic;
   readonly momentsOn: (node: Node) => HoldMoment;
   /**
@@ -138,8 +140,10 @@ export function createRepositoryClient(
       else if (access.location.kind !== "peer") await operations.call(node, "initRepository", { access, input });
       else {
         const files = await operations.call(node, "draftRepository", { access, input });
-        await operations.call(repositoryNode, "storeRepository", { path: access.location.path, files });
+        const request = { path: access.location.path, files };
+        return (await operations.call(repositoryNode, "storeRepository", request)) === true;
       }
+      return false;
     },
     momentsOn: (node) => momentsOn(operations, node),
     unsafeFolderReason: (target) => unsafeFolderReason(operations, target),

@@ -61,8 +61,8 @@ export type BackupOutcome = Omit<CreatedSnapshot, "readFailure" | "beforeFailure
 };
 
 export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
-  /** Creates the repository unless it exists, in a format that the restic versions of all `nodes` can read. */
-  readonly createRepository: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
+  /** Creates the repository unless it exists, in a format that all `nodes` can read. True if it is known to be new. */
+  readonly createRepository: (target: BackupTarget, nodes: readonly Node[]) => Promise<boolean | void>;
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
   readonly backUp: (target: BackupTarget, options: BackupRequest) => Promise<BackupOutcome>;
   /** Lists the snapshots, oldest first. */
@@ -101,7 +101,7 @@ export function createResticClient(client: RepositoryClient): ResticClient {
       const risk = await client.unsafeFolderReason(target);
       if (risk !== undefined)
         throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Choose another repository`);
-      await client
+      return await client
         .init((await openRepository(client, target)).target, await client.newestCommonFormat(nodes))
         .catch(rethrowWithAdvice);
     },
@@ -144,8 +144,13 @@ async function addPasswords(
   { target, run }: Repository,
   passwords: readonly string[],
 ): Promise<undefined> {
-  for (const password of passwords)
-    if (!(await opensWith(client, target, password))) await run("addPassword", { password });
+  for (const password of passwords) {
+    const opens =
+      target.isNew === true
+        ? password === target.secrets["RESTIC_PASSWORD"]
+        : await opensWith(client, target, password);
+    if (!opens) await run("addPassword", { password });
+  }
 }
 
 function withPassword(target: BackupTarget, password: string): BackupTarget {

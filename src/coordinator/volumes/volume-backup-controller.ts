@@ -369,7 +369,8 @@ export class VolumeBackupController extends Controller {
     const snapshots = inherited ?? (start.isSameData ? undefined : await restic.listSnapshots(target));
     const plan = planBackup(start, inherited, snapshots);
     const hasRecoveryPassword = inherited === undefined && record.lastBackup?.hasRecoveryPassword === true;
-    const outcome = await restic.backUp(this.#targetOf(readiness), {
+    const claimed = { ...this.#targetOf(readiness), isNew: target.isNew };
+    const outcome = await restic.backUp(claimed, {
       hooks: backupHooksOf(queue.state, volume),
       repository: target.repositoryAsWritten,
       retentionPolicy: { ...volume.backup?.keep },
@@ -421,8 +422,8 @@ export class VolumeBackupController extends Controller {
     const creation = repositoryCreation(record, target.repositoryAsWritten);
     if (creation === "none") return target;
     if (creation === "if_mounted") await this.#checkOtherBackupsExist(readiness, target.repositoryAsWritten);
-    await restic.createRepository(target, nodesAroundTasks(queue.state, [{ nodeId: readiness.node.id }]));
-    return target;
+    const nodes = nodesAroundTasks(queue.state, [{ nodeId: readiness.node.id }]);
+    return { ...target, isNew: (await restic.createRepository(target, nodes)) === true };
   }
 
   /**
@@ -461,7 +462,7 @@ export class VolumeBackupController extends Controller {
     const record = backupRecordOf(queue.state, id);
     if (record.usedSettings?.repository === repository && ownsRepository(record, repository) && !isLossReported(record))
       return undefined;
-    const snapshots = await this.#input.restic.listSnapshots(target, { withSizes: true });
+    const snapshots = target.isNew === true ? [] : await this.#input.restic.listSnapshots(target, { withSizes: true });
     const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
     const refusal = checkForeignBackups(record, { volume: name, repository }, complete);
     if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "earlier_backups" });

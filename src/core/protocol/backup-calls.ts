@@ -140,7 +140,8 @@ export type BackupOperations = {
    * an empty repository, and `storeRepository` then writes them to `path`.
    */
   draftRepository: { request: ResticRequest<ResticInput<"initRepository">>; result: EmptyRepository };
-  storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: null };
+  /** Returns true if the repository is new. Agents of davit 0.4.0 do not tell. */
+  storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: boolean | null };
   /** Serves this node's files to restic on another node. A backup names its folder, and stops if that disk fills up. */
   serveSftp: { request: { readonly listener: PeerListener; readonly backupFolder?: string | undefined }; result: null };
   checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };

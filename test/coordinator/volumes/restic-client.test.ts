@@ -282,6 +282,12 @@ test("a backup adds a second password to the repository once, and that password 
   ]);
 });
 
+test("a new repository gets its second password without an attempt to open it", async () => {
+  const target = { ...place, isNew: true, secrets: { RESTIC_PASSWORD: btoa("own") } };
+  await restic.backUp(target, { ...OPTIONS, recoveryPasswords: [btoa("derived"), btoa("own")] });
+  expect(host.sh("sort -u tried; cat keys password2")).toBe("own\nadded\nderived");
+});
+
 const RECOVERY_KEY = "AAAAA-BBBBB-CCCCC-DDDDD-00001";
 const withSecret = (text: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(text) } });
 
@@ -744,12 +750,11 @@ test("listing snapshots gives up on a server that does not answer, although rest
 });
 
 test("creating a backup repository on another node overwrites the leftovers of an interrupted attempt, but never an existing repository", async () => {
-  const store = (keyName: string): Promise<void> =>
+  const store = (keyName: string): Promise<boolean> =>
     storeRepository(`${host.root}/far`, { keyName, key: "", config: btoa(keyName) });
   await store("interrupted");
   host.sh("rm far/config");
-  await store("first");
-  await store("second");
+  expect([await store("first"), await store("second")]).toEqual([true, false]);
   expect(host.sh("ls far/keys; cat far/config")).toBe("first\nfirst");
   host.sh("rm far/config; touch far/snapshots/one");
   await expect(store("third")).rejects.toThrow("holds backups, but its file 'config' is missing");

@@ -2,7 +2,7 @@
 // for that check. `restic` exits with 3 both if a file was unreadable and if a program deleted a file during the
 // backup.
 
-import { constants, type Stats } from "node:fs";
+import { constants } from "node:fs";
 import { lstat, open } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.ts";
@@ -31,7 +31,7 @@ import { cacheSnapshotSize } from "./snapshots.ts";
 import { fullPath, ignoreMissingFile, walk } from "./walk.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
-import { describeChange } from "../moment/file-states.ts";
+import { describeChange, forEachFile } from "../moment/file-states.ts";
 import { type HeldView, heldViewOf } from "../moment/held-moments.ts";
 
 const EXIT_INCOMPLETE = 3;
@@ -119,12 +119,11 @@ async function reviewFiles(
 ): Promise<Pick<SnapshotResult, "files" | "unchangedFiles">> {
   const total = { files: 0, unchangedFiles: 0 };
   try {
-    for await (const { stats, path: file } of walk(path)) {
-      if (!stats.isFile()) continue;
-      if (stats.ctimeMs > flushedAtMs) await renewCtime(fullPath(path, file), stats).catch(() => undefined);
+    await forEachFile(path, async ({ path: file, identity, changedAtMs, mtime }) => {
+      if (changedAtMs > flushedAtMs) await renewCtime(fullPath(path, file), identity).catch(() => undefined);
       total.files++;
-      if (stats.mtimeMs < previousAtMs) total.unchangedFiles++;
-    }
+      if (Number(mtime) * 1_000 < previousAtMs) total.unchangedFiles++;
+    });
     return total;
   } catch {
     return {};
@@ -132,11 +131,11 @@ async function reviewFiles(
 }
 
 /** Setting a file's mode to what it is changes only its ctime. restic reads a file again if its ctime has changed. Rejects if the file is gone or immutable. */
-async function renewCtime(path: Buffer, { ino }: Stats): Promise<void> {
+async function renewCtime(path: Buffer, identity: string): Promise<void> {
   // A program may replace the file with a link or a named pipe at any time.
   await using file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  const stats = await file.stat();
-  if (stats.ino === ino) await file.chmod(stats.mode & 0o7777);
+  const stats = await file.stat({ bigint: true });
+  if (identity.endsWith(`:${stats.ino}`)) await file.chmod(Number(stats.mode) & 0o7777);
 }
 
 /** A volume counts as empty if it has no file with content. */

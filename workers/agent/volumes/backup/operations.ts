@@ -53,7 +53,7 @@ export function createBackupOperations(
     initRepository: resticOperation((restic, { format }) => initRepository(restic, format).then(noResult)),
     draftRepository: (context, { access, input }) =>
       createRepositoryFiles({ ...context, run }, { access, signal: context.signal }, input.format),
-    storeRepository: (_context, { path, files }) => storeRepository(path, files).then(noResult),
+    storeRepository: (_context, { path, files }) => storeRepository(path, files),
     unlockRepository: resticOperation((restic) => restic.runOrThrow(["unlock"]).then(noResult)),
     addPassword: resticOperation((restic, { password }) => addPassword(restic, password).then(noResult)),
     listSnapshots: resticOperation(listSnapshots),

@@ -38,11 +38,11 @@ export async function createRepositoryFiles(
 }
 
 /**
- * Does nothing if `path` is a repository already. The config file is written last, because it marks the folder as a
+ * Returns false if `path` is a repository already. The config file is written last, because it marks the folder as a
  * repository.
  */
-export async function storeRepository(path: string, { keyName, key, config }: EmptyRepository): Promise<void> {
-  if (existsSync(join(path, "config"))) return;
+export async function storeRepository(path: string, { keyName, key, config }: EmptyRepository): Promise<boolean> {
+  if (existsSync(join(path, "config"))) return false;
   for (const folder of FOLDERS) await mkdir(join(path, folder), { recursive: true, mode: 0o700 });
   const existingFiles = await Promise.all(["snapshots", "index"].map((folder) => readdir(join(path, folder))));
   if (existingFiles.flat().length > 0)
@@ -54,4 +54,5 @@ export async function storeRepository(path: string, { keyName, key, config }: Em
   for (const name of await readdir(join(path, "keys"))) await rm(join(path, "keys", name));
   await writeDurably(join(path, "keys", keyName), Buffer.from(key, "base64"));
   await writeDurably(join(path, "config"), Buffer.from(config, "base64"));
+  return true;
 }

@@ -17,7 +17,7 @@ const CREATION_MS = 2_000;
 export type Allowance = { readonly bytes: number; readonly files: number; readonly names: number };
 
 export function allowanceAfter(failedPauses: number): Allowance {
-  if (failedPauses === 0) return { bytes: 32 * MEBIBYTE, files: 2_000, names: 10_000 };
+  if (failedPauses === 0) return { bytes: 16 * MEBIBYTE, files: 2_000, names: 10_000 };
   return { bytes: failedPauses === 1 ? 1_024 * MEBIBYTE : MAX_GUESSED_BYTES, files: 5_000, names: 65_000 };
 }
 

@@ -62,13 +62,28 @@ export async function listStates(
   options: Pick<ProgramOptions, "signal" | "mountNamespace">,
 ): Promise<string> {
   const print = (format: string): readonly string[] => ["-fprintf", listing, format];
-  const argv = ["find", ".", "-type", "s", "-o", "-type", "p", ...print(PIPE_FORMAT), "-o", ...print(RECORD_FORMAT)];
-  const ignoreError = (line: string): boolean => line.startsWith("find: '.") && isHarmlessFileError(line, false);
-  const result = await runProgram(argv, { ...options, cwd: folder, ignoreError });
-  if (result.stderrLines.length > 0 || result.exitCode > 1) throw programError(ERROR_PREFIX, result);
+  await runFind(
+    folder,
+    ["-type", "s", "-o", "-type", "p", ...print(PIPE_FORMAT), "-o", ...print(RECORD_FORMAT)],
+    options,
+  );
   const sort = ["sort", "--zero-terminated", "--buffer-size=32M", `--temporary-directory=${dirname(listing)}`];
   await runProgramOrThrow(ERROR_PREFIX, [...sort, "-o", listing, listing], { signal: options.signal });
   return listing;
+}
+
+/** Visits the regular files in any order, and needs no disk space. */
+export async function forEachFile(folder: string, visit: (state: FileState) => Promise<void>): Promise<void> {
+  const output = recordSplitter(async (records) => {
+    for (const record of records) await visit(parseFileState(record));
+  });
+  await runFind(folder, ["-type", "f", "-printf", RECORD_FORMAT], { output });
+}
+
+async function runFind(folder: string, expression: readonly string[], options: ProgramOptions): Promise<void> {
+  const ignoreError = (line: string): boolean => line.startsWith("find: '.") && isHarmlessFileError(line, false);
+  const result = await runProgram(["find", ".", ...expression], { ...options, cwd: folder, ignoreError });
+  if (result.stderrLines.length > 0 || result.exitCode > 1) throw programError(ERROR_PREFIX, result);
 }
 
 /** The file that has changed last comes last. */
