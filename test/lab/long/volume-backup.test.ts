@@ -181,7 +181,9 @@ test("if the image's VOLUME hides files from the volume above it, a backup warns
   await coordinator.must(["service", "exec", "nested_db", "--", "touch", "/data/db/table"]);
   const reason = "the files in /data/db are not in the volume";
   expect(await coordinator.must(["volume", "backup", "nested_data", "--to", "/srv/nested"])).toContain(reason);
-  expect((await coordinator.cli(["volume", "move", "nested_data"])).stderr).toContain(reason);
+  expect((await coordinator.cli(["volume", "move", "nested_data"])).stderr).toContain(
+    "/data/db, which would stay behind",
+  );
   await nested.remove();
 }, 400_000);
 
