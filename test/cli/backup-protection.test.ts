@@ -81,11 +81,17 @@ test.each([
 test.each([
   [{ schedule: "0 4 * * *" }, true],
   [{ schedule: "0 3 * * *" }, false],
+  [{ schedule: "0 3 * * *", after: "ping" }, true],
   [{ schedule: "0 4 * * *", pause: false }, false],
   [{ schedule: "0 4 * * *", before: "dump" }, false],
 ])("beside a backup at 3:00, one with %j gets a warning about different moments: %s", async (keys, warns) => {
   const { said } = await deployed({ data: backedUp({ schedule: "0 3 * * *" }), log: backedUp(keys) });
   expect(said.includes("shop_data, shop_log show different moments")).toBe(warns);
+});
+
+test("a deployment says that the moments differ if the volumes of a service are backed up only by hand", async () => {
+  expect((await deployed({ data: backedUp(), log: backedUp() })).said).toContain("different moments");
+  expect((await deployed({ data: backedUp() })).said).not.toContain("different moments");
 });
 
 describe("whether a backup shows one moment", () => {

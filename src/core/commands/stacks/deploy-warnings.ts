@@ -133,9 +133,12 @@ function differentMomentsWarning({ name, template }: ServiceSpec, { volumes }: S
   const paused = volumes
     .filter((volume) => written.includes(volume.name))
     .filter(({ backup }) => backup !== undefined && intendedConsistencyOf(backup) === undefined);
-  if (paused.every(({ backup }) => deepEqual(backup?.schedule, paused[0]?.backup?.schedule))) return [];
+  const { schedule } = paused[0]?.backup ?? {};
+  const hasAfter = paused.some(({ backup }) => backup?.after !== undefined);
+  const isDueTogether = schedule !== undefined && paused.every(({ backup }) => deepEqual(backup?.schedule, schedule));
+  if (paused.length < 2 || (isDueTogether && !hasAfter)) return [];
   return [
-    `${name}: the backups of ${paused.map((volume) => volume.name).join(", ")} show different moments. If their files must fit together, give them the same schedule`,
+    `${name}: the backups of ${paused.map((volume) => volume.name).join(", ")} show different moments. If their files must fit together, give them the same schedule${hasAfter ? ", and no 'after'" : ""}`,
   ];
 }
 
