@@ -47,7 +47,7 @@ service addresses and the published port, client and server share one core.`,
     title: "Backups",
     benchmarks: ["backups"],
     method:
-      "PostgreSQL gets 200 transactions a second, and a checkpoint every 3 s. The disk has no reflinks, and the page cache holds all data. First backups include creating the repository on another node.",
+      "PostgreSQL gets 200 transactions a second, and a checkpoint every 3 s. The disk has no reflinks, and the page cache\nholds all data. First backups include creating the repository on another node.",
   },
   {
     title: "Idle",

@@ -63,6 +63,7 @@ test("a service that must never run twice starts by itself after the command, on
     WAIT_MS,
     async () => (await shop.run("davit exec bank cat /ledger/a")).stdout.trim() === "ledger",
   );
+  expect(await shop.must("davit volume inspect shop_ledger --json").then(JSON.parse)).toMatchObject({ nodes: ["n2"] });
 });
 
 test.each([

@@ -33,13 +33,13 @@ afterEach(async () => {
 afterAll(() => cluster.down());
 
 function counter(fields: ServiceText = {}, node = "n1"): ServiceText {
-  const deploy = { placement: { constraints: [`node.hostname == ${node}`] } };
+  const placement = { constraints: [`node.hostname == ${node}`] };
   return {
     image,
     entrypoint: ["/bin/counter"],
     command: ["/data/a", "/data/z"],
     volumes: ["data:/data"],
-    deploy,
+    deploy: { placement },
     ...fields,
   };
 }
