@@ -140,6 +140,17 @@ export class Lab {
     return await this.up(kinds.length, "ready");
   }
 
+  /** Like `up`, with hosts as providers rent them. Returns their public addresses. The script lab-rented has the details. */
+  async upRented(count: number, firewall: "ufw" | "firewalld"): Promise<readonly string[]> {
+    const names = Array.from({ length: count }, (_, at) => `n${at + 1}`);
+    const options = { env: { SUITE: NEWER_SUITE }, timeoutMs: 600_000 };
+    await this.runWith(options, "prepare", "rented");
+    await this.up(0, "bare");
+    await this.runWith(options, "create", firewall, ...names);
+    await this.up(count, "bare");
+    return names.map((host) => readFileSync(join(this.directory, "hosts", host, "public-address"), "utf8").trim());
+  }
+
   /**
    * Creates a host, boots it and waits for sshd. Example sizes: "2G" for `disk`, "512M" for `memory`. `isNewer` selects
    * the newer Debian release.
