@@ -6,15 +6,17 @@
 set -eu
 export LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 
-dpkg_lock_holder() {
-  inode=$(stat -c %i "$ROOT/var/lib/dpkg/lock-frontend" 2>/dev/null) || return 0
-  awk -v inode="$inode" '{ n = split($6, at, ":"); if ($2 != "->" && at[n] == inode) { print $5; exit } }' /proc/locks
+lock_holder() {
+  for lock in lib/dpkg/lock-frontend lib/apt/lists/lock cache/apt/archives/lock; do
+    inode=$(stat -c %i "$ROOT/var/$lock" 2>/dev/null) || continue
+    awk -v inode="$inode" '{ n = split($6, at, ":"); if ($2 != "->" && at[n] == inode) print $5 }' /proc/locks
+  done | head -n 1
 }
 
-# dpkg does not wait for its lock, and apt waits without saying for whom.
-wait_for_dpkg() {
+# dpkg does not wait for its lock. apt waits only for that of dpkg, and without saying for whom.
+wait_for_locks() {
   left=$LOCK_TIMEOUT_S
-  while holder=$(dpkg_lock_holder) && [ -n "$holder" ]; do
+  while holder=$(lock_holder) && [ -n "$holder" ]; do
     name=$(tr '\0' ' ' <"/proc/$holder/cmdline" 2>/dev/null | cut -c1-80)
     if [ "$left" -le 0 ]; then
       echo "davit: gave up after $LOCK_TIMEOUT_S s: process $holder ($name) still installs packages"
@@ -26,7 +28,18 @@ wait_for_dpkg() {
   done
 }
 
-refresh_apt() { apt-get -q -o Acquire::Retries=3 update; }
+# Runs a command when the locks are free, and again if another program has taken one first.
+when_unlocked() {
+  for _ in 1 2 3 4 5; do
+    wait_for_locks
+    "$@" && return
+    code=$?
+    [ -n "$(lock_holder)" ] || break
+  done
+  return "$code"
+}
+
+refresh_apt() { when_unlocked apt-get -q -o Acquire::Retries=3 update; }
 
 # Enables log rotation and live-restore, so that containers survive restarts of Docker. Docker does not start if both a
 # flag and the file set an option, so options that the package passes as flags are left out.
@@ -51,12 +64,11 @@ fi
 if [ "$1" = apt-get ]; then
   # apt starts Docker during the installation.
   configure_docker
-  wait_for_dpkg
-  dpkg --configure -a
+  when_unlocked dpkg --configure -a
   [ "$REFRESH" != yes ] || refresh_apt
-  if ! "$@"; then
+  if ! when_unlocked "$@"; then
     refresh_apt
-    "$@"
+    when_unlocked "$@"
   fi
 else
   # dnf does not start Docker, but installs the distribution's own flags.
