@@ -72,6 +72,8 @@ const nodeSchema = z
         z.object({ kind: z.literal("host_key_changed"), fingerprint: text, isJumpHost: optional(z.literal(true)) }),
         z.object({ kind: z.literal("address_changed"), address: text }),
         z.object({ kind: z.literal("jump_host_unreachable") }),
+        z.object({ kind: z.literal("login_refused") }),
+        z.object({ kind: z.literal("port_closed") }),
       ]),
     ),
     /**

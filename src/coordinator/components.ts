@@ -168,7 +168,7 @@ export function createComponents(input: ComponentsInput) {
   const createBackup = createBackupRunner({ ...input, clock: adapters.clock, options: options.rawOptions });
   const decryptValue = (encrypted: string): string => decrypt(secretKey, encrypted);
   const edge = { currentState: () => queue.state, clock: adapters.clock };
-  const { links, ...ssh } = openSshConnections(queue.state, decryptValue, edge);
+  const { links, ...ssh } = openSshConnections(queue.state, decryptValue, edge, input.pair.network.sharedSsh);
   const { coordinator, trust: agentAuth, signer, controllers } = createCoordinator(input, links, decryptValue);
   const agentBinaryFor = createAgentBinaryProvider(options.dataDir, adapters.clock);
   const shared = sharedDependencies(input);

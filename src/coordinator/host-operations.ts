@@ -53,6 +53,8 @@ import { AddressChangeController } from "./nodes/address-change-controller.ts";
 import { answerDevice } from "./nodes/device-requests.ts";
 import { InvitationController } from "./nodes/invitation-controller.ts";
 import { EdgeUpgradeController } from "./nodes/edge-upgrade-controller.ts";
+import type { ConnectionPool } from "../ssh/connection-pool.ts";
+import { OWN_NODE } from "../ssh/own-node.ts";
 
 /** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */
 export type SshConnections = {
@@ -61,22 +63,26 @@ export type SshConnections = {
   readonly links: NodeLinks;
 };
 
+/** What all SSH connections of one process share, because a host's rate limit counts them together. */
+export type SharedSsh = { readonly handshakeLimits: HandshakeLimits; readonly pool?: ConnectionPool };
+
 /** Edge nodes can be reached only with `edge`, which reads their gateways from the current state. */
 export function openSshConnections(
   state: State,
   decrypt: (encrypted: string) => string,
   edge?: { readonly currentState: () => State; readonly clock: Clock },
+  shared: SharedSsh = { handshakeLimits: new HandshakeLimits() },
 ): SshConnections {
   const key = state.clusterKey.get("cluster");
   invariant(key !== undefined, "an initialised cluster has an SSH key");
   const clusterKey = { publicKey: key.publicKey, privateKey: decrypt(key.encryptedPrivateKey) };
-  const handshakeLimits = new HandshakeLimits();
   const links = new NodeLinks({
     privateKey: clusterKey.privateKey,
-    handshakeLimits,
+    ownNode: OWN_NODE,
+    ...shared,
     ...(edge && { edge: { routeOf: (id: string) => edgeRouteOf(edge.currentState(), id), clock: edge.clock } }),
   });
-  return { clusterKey, handshakeLimits, links };
+  return { clusterKey, handshakeLimits: shared.handshakeLimits, links };
 }
 
 function edgeRouteOf(state: State, id: string): EdgeRoute | undefined {

@@ -1,18 +1,16 @@
 // Opens an authenticated SSH connection with keep-alives, through jump hosts if needed. Verifies each host key before
 // it logs in, and turns every failure into a clear error. host-shell.ts and node-links.ts use the connection.
 
-import { connect as connectTcp, isIP, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-// oxlint-disable-next-line no-restricted-imports -- a plain function that the agent needs too, and no adapter
-import { hasRouteTo } from "../system/has-route.ts";
 import { prepareAuthentication } from "./authentication.ts";
 import { ConnectError } from "./connect-error.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
 import { type Credentials, type HostKeyRule, type SshTarget } from "./target.ts";
 import type { SshAddress } from "../core/model/records.ts";
+import { openSocket } from "./tcp.ts";
 
 /** A jump host or the final host. */
 export type Hop = {
@@ -37,6 +35,8 @@ export const TRANSFER_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, maxMissed: 6 
 
 export type ConnectOptions = {
   readonly handshakeLimits: HandshakeLimits;
+  /** True for a command's own login, which no loop repeats. It may fail with a `RateLimitError`. */
+  readonly isForUser?: boolean;
   readonly keepAlive: KeepAlive;
   /** Timeout for the TCP connection only. */
   readonly connectTimeoutMs: number;
@@ -70,7 +70,11 @@ export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOp
   let previousConnection = options.relay;
   try {
     for (const hop of hops) {
-      previousConnection = await openHop(hop, previousConnection, openConnections, options);
+      const through = previousConnection;
+      const dial = { ...hop, through: through?.target, isForUser: options.isForUser === true };
+      previousConnection = await options.handshakeLimits.dial(dial, () =>
+        openHop(hop, through, openConnections, options),
+      );
       openConnections.push(previousConnection);
     }
   } catch (error) {
@@ -119,53 +123,6 @@ async function openHop(
     socket.destroy();
     throw error;
   }
-}
-
-async function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
-  try {
-    return await connectSocket(target, timeoutMs);
-  } catch (cause) {
-    const version = isIP(target.host);
-    if (version === 0 || (await hasRouteTo(target.host))) throw cause;
-    throw new ConnectError(target, `this machine has no IPv${version} route to that address`, {
-      hint: `give this machine IPv${version}, or use another address of the host`,
-      cause,
-    });
-  }
-}
-
-function connectSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
-  return new Promise((resolve, reject) => {
-    const socket = connectTcp({ host: target.host, port: target.port, noDelay: true });
-    const timer = setTimeout(() => fail(new Error(`no answer within ${timeoutMs / 1000} s`)), timeoutMs);
-    function fail(error: Error): void {
-      clearTimeout(timer);
-      socket.destroy();
-      reject(unreachableError(target, error));
-    }
-    socket.once("error", fail);
-    socket.once("connect", () => {
-      clearTimeout(timer);
-      socket.off("error", fail);
-      resolve(withJoinedWrites(socket));
-    });
-  });
-}
-
-/**
- * Joins all writes of one turn of the event loop. ssh2 writes the length, the content and the checksum of a message one
- * by one. Each would be a packet of its own, and the packets' headers would be most of an idle node's traffic.
- */
-export function withJoinedWrites<Stream extends Duplex>(stream: Stream): Stream {
-  const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
-  stream.write = (...args: unknown[]): boolean => {
-    if (stream.writableCorked === 0) {
-      stream.cork();
-      process.nextTick(() => stream.uncork());
-    }
-    return write(...args);
-  };
-  return stream;
 }
 
 /** Makes any data from the host count as an answer to keep-alives. ssh2 has no public way to restart their timer. */
@@ -281,26 +238,6 @@ function describeSshError(message: string): string {
   if (/keepalive timeout/i.test(message)) return "the host stopped answering";
   if (/ECONNRESET/.test(message)) return "the connection was reset by the host or by a device in between";
   return message.replace("(SSH) Channel open failure: ", "");
-}
-
-function unreachableError(target: SshTarget, error: Error): DavitError {
-  const code = (error as NodeJS.ErrnoException).code ?? "";
-  if (code === "ECONNREFUSED") {
-    return new ConnectError(target, `connection refused: no SSH server answers on port ${target.port}`, {
-      hint: "check the address, start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
-      cause: error,
-    });
-  }
-  if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
-    return new ConnectError(target, `the name ${target.host} cannot be resolved`, {
-      hint: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
-      cause: error,
-    });
-  }
-  return new ConnectError(target, `the host cannot be reached: ${error.message}`, {
-    hint: "check that the host is running, that the address is right, and that no firewall blocks SSH",
-    cause: error,
-  });
 }
 
 /** Whether a jump host has refused to forward the connection, because its configuration forbids that. */

@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
 import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Connection } from "./connection.ts";
-import { Semaphore } from "./handshake-limits.ts";
+import { Semaphore } from "./semaphore.ts";
 import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
 import { formatTarget } from "./target.ts";
@@ -129,11 +129,18 @@ async function connectionEndedError({ target, closed }: Connection): Promise<Dav
   });
 }
 
+/** The host has answered that it cannot open the socket. The connection itself works. */
+export class SocketUnreachableError extends DavitError {}
+
 function socketUnreachableError(connection: Connection, path: string, reason: string): DavitError {
-  return new DavitError("ssh_failed", `cannot reach ${path} on ${formatTarget(connection.target)}: ${reason}`, {
-    hint:
-      path === PAIR_MEMBER_SOCKET
-        ? "check that the coordinator is running there (systemctl status davit)"
-        : "check that the agent is running there (systemctl status davit-agent)",
-  });
+  return new SocketUnreachableError(
+    "ssh_failed",
+    `cannot reach ${path} on ${formatTarget(connection.target)}: ${reason}`,
+    {
+      hint:
+        path === PAIR_MEMBER_SOCKET
+          ? "check that the coordinator is running there (systemctl status davit)"
+          : "check that the agent is running there (systemctl status davit-agent)",
+    },
+  );
 }

@@ -13,7 +13,11 @@ import type { ControlStream } from "../ports/node-session.ts";
  * Wraps a duplex stream. `connectionClosed` resolves with the reason when the underlying connection closes. `release`
  * is called once when the stream closes.
  */
-export function openFrameStream(duplex: Duplex, connectionClosed: Promise<string>, release: () => void): ControlStream {
+export function openFrameStream(
+  duplex: Duplex,
+  connectionClosed = new Promise<string>(() => undefined),
+  release = (): void => undefined,
+): ControlStream {
   return new FrameStream(duplex, connectionClosed, release);
 }
 
@@ -85,7 +89,8 @@ class FrameStream implements ControlStream {
     this.#closeReason = reason;
     this.#queue.length = 0;
     this.#duplex.end();
-    this.#duplex.destroy();
+    // An SSH channel with unread data would never close, and its connection lives on.
+    this.#duplex.resume().destroy();
     this.#release();
     this.#closeListener?.(reason);
   }

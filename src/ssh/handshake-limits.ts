@@ -1,39 +1,22 @@
-// Limits the number of concurrent SSH handshakes. sshd drops connections if too many handshakes run at once
-// (MaxStartups 10:30:100), and newer versions penalise the source address. A coordinator that has lost all connections
-// therefore reconnects to a few nodes at a time.
+// The one policy for all SSH connections that a process opens. It spaces the attempts at a host that turns them away
+// (dial-rules.ts), however often and from however many places they are requested. It also limits concurrent handshakes:
+// sshd drops connections if too many run at once (MaxStartups 10:30:100), and newer versions penalise the source address.
 
-/** Grants at most `limit` permits at a time. Further callers wait in FIFO order. */
-export class Semaphore {
-  readonly #limit: number;
-  readonly #waiting: (() => void)[] = [];
-  #inUse = 0;
-
-  constructor(limit: number) {
-    this.#limit = limit;
-  }
-
-  /** Acquires a permit without waiting. If it returns true, the caller must call `release`. */
-  tryAcquire(): boolean {
-    if (this.#inUse >= this.#limit) return false;
-    this.#inUse += 1;
-    return true;
-  }
-
-  release(): void {
-    const next = this.#waiting.shift();
-    if (next === undefined) this.#inUse -= 1;
-    else next();
-  }
-
-  async run<Result>(action: () => Promise<Result>): Promise<Result> {
-    if (!this.tryAcquire()) await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    try {
-      return await action();
-    } finally {
-      this.release();
-    }
-  }
-}
+import { kindOf } from "../core/model/errors.ts";
+import { RateLimitError } from "../ports/rate-limit.ts";
+import {
+  afterAcceptance,
+  afterRefusal,
+  type DialHistory,
+  type Failures,
+  isRecent,
+  nextDialAtMs,
+  remainingLimitMs,
+} from "./dial-rules.ts";
+import { permanentLoginFailure } from "./permanent-login-failures.ts";
+import { Semaphore } from "./semaphore.ts";
+import { formatAddress, type HostKeyRule, type SshTarget } from "./target.ts";
+import { isRefused } from "./tcp.ts";
 
 /**
  * The limit for all hosts together. Each handshake costs both sides a few milliseconds of CPU time, and all of them
@@ -46,10 +29,78 @@ const MAX_HANDSHAKES = 16;
  */
 const MAX_HANDSHAKES_PER_HOST = 4;
 
-/** Applies a coordinator's two handshake limits: per SSH server and in total. */
+export type Dial = {
+  readonly target: SshTarget;
+  /** The jump host, whose address the target sees. */
+  readonly through: SshTarget | undefined;
+  readonly hostKeyRule: HostKeyRule;
+  readonly isForUser: boolean;
+};
+
+export type DialHistories = {
+  get(server: string): DialHistory | undefined;
+  set(server: string, history: DialHistory): void;
+};
+
 export class HandshakeLimits {
   readonly #total = new Semaphore(MAX_HANDSHAKES);
   readonly #perHost = new Map<string, { readonly semaphore: Semaphore; refCount: number }>();
+  readonly #failuresByLogin = new Map<string, Failures & { readonly error: unknown }>();
+  readonly #histories: DialHistories;
+  readonly #nowMs: () => number;
+
+  constructor(histories: DialHistories = new Map(), nowMs: () => number = Date.now) {
+    this.#histories = histories;
+    this.#nowMs = nowMs;
+  }
+
+  /** Calls `open`, unless it is too early for that. It then rejects at once, with the error of the last attempt. */
+  async dial<Result>(dial: Dial, open: () => Promise<Result>): Promise<Result> {
+    const { target, through, hostKeyRule, isForUser } = dial;
+    const server = [through ?? [], target].flat().map(formatAddress).join(" > ");
+    // Another user or another expected host key may succeed where this login fails.
+    const login = JSON.stringify([server, target.user, isForUser || hostKeyRule]);
+    if (isForUser) this.#checkLimit(server);
+    const earlierFailureCount = this.#takeTurn(login);
+    try {
+      const result = await open();
+      this.#record(server, afterAcceptance);
+      this.#failuresByLogin.delete(login);
+      return result;
+    } catch (error) {
+      const isLoginRejected = permanentLoginFailure(error) !== undefined || kindOf(error) === "host_key_unknown";
+      if (isLoginRejected) this.#record(server, afterAcceptance);
+      if (isRefused(error) && isForUser) this.#record(server, afterRefusal);
+      // A host that does not answer counts nothing. A user's next login brings another key or an answer.
+      if (isRefused(error) || (isLoginRejected && !isForUser))
+        this.#failuresByLogin.set(login, { count: earlierFailureCount + 1, lastAtMs: this.#nowMs(), error });
+      else this.#failuresByLogin.delete(login);
+      if (isForUser) this.#checkLimit(server);
+      throw error;
+    }
+  }
+
+  /** Returns the number of failures so far. Makes other callers wait for this attempt. */
+  #takeTurn(login: string): number {
+    const nowMs = this.#nowMs();
+    for (const [key, { lastAtMs }] of this.#failuresByLogin)
+      if (!isRecent(lastAtMs, nowMs)) this.#failuresByLogin.delete(key);
+    const failures = this.#failuresByLogin.get(login);
+    if (failures === undefined) return 0;
+    if (nowMs < nextDialAtMs(failures)) throw failures.error;
+    this.#failuresByLogin.set(login, { ...failures, count: failures.count + 1, lastAtMs: nowMs });
+    return failures.count;
+  }
+
+  #record(server: string, update: typeof afterRefusal): void {
+    this.#histories.set(server, update(this.#histories.get(server) ?? { acceptedAtMs: [] }, this.#nowMs()));
+  }
+
+  #checkLimit(server: string): void {
+    const history = this.#histories.get(server);
+    const waitMs = history === undefined ? 0 : remainingLimitMs(history, this.#nowMs());
+    if (waitMs > 0) throw new RateLimitError(server, waitMs);
+  }
 
   /** Runs a handshake with `host` once both limits allow it. */
   async run<Result>(host: string, action: () => Promise<Result>): Promise<Result> {

@@ -1,14 +1,12 @@
-// Manages the coordinator's SSH connections to its nodes: one control connection per session, and one bulk connection
-// for everything else. Both can be tunnelled through another node if a node does not respond directly. Edge nodes are
-// always reached through a gateway. All connections use the cluster's key and the user `davit`, and accept only the
-// host key that is stored for the node.
+// Opens the coordinator's streams to its nodes, on the connections of connection-pool.ts. They can be tunnelled through
+// another node if a node does not respond directly. Edge nodes are always reached through a gateway. All connections use
+// the cluster's key and the user `davit`, and accept only the host key that is stored for the node.
 
 import type { Duplex } from "node:stream";
-import { DavitError, NodeConnectionError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
 import type { ExecResult, HostShell } from "../ports/host-shell.ts";
 import type { AgentDialer, ControlStream } from "../ports/node-session.ts";
-import { ConnectError } from "./connect-error.ts";
 import {
   TRANSFER_KEEP_ALIVE,
   connect,
@@ -19,7 +17,7 @@ import {
   isHandshakeTimeout,
   type KeepAlive,
 } from "./connection.ts";
-import { dialSocket } from "./dial.ts";
+import { dialSocket, SocketUnreachableError } from "./dial.ts";
 import { BandwidthLimit } from "./bandwidth-limit.ts";
 import type { Clock } from "../ports/clock.ts";
 import { type ConnectionPurpose, type EdgeRoute, edgeTimeoutsOf, type Gateway, GatewayLinks } from "./gateway-links.ts";
@@ -28,7 +26,11 @@ import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
-import { formatTarget, type SshTarget } from "./target.ts";
+import { formatAddress, type SshTarget } from "./target.ts";
+import { ConnectionPool, type PooledConnection, type PoolKey, type Purpose } from "./connection-pool.ts";
+import { withFailure } from "./node-failures.ts";
+import type { OwnNode } from "./own-node.ts";
+import { wrapChannel } from "./wrap-channel.ts";
 
 /** The fields of a Node that are needed to connect. */
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
@@ -45,9 +47,11 @@ const CONNECT_TIMEOUT_MS = 3_000;
  */
 const TIMEOUTS_MS: Timeouts = { normal: 5_000, slow: 30_000 };
 const REVOKE_KEY_TIMEOUT_MS = 5_000;
+/** An open connection that takes longer to answer may be broken, and a new login is then quicker. */
+const REUSE_TIMEOUT_MS = 1_000;
 
-/** `connectionKey` combines the address, host key and jump hosts. A change to any of them replaces the connection. */
-type BulkConnection = { readonly connectionKey: string; readonly pendingConnection: Promise<Connection> };
+/** `release` tells the pool that the stream has ended. */
+type OpenStream = { readonly duplex: Duplex; readonly connection: Connection; readonly release: () => void };
 
 /**
  * A stream between the two members of a pair: the primary coordinator and its standby. `close` does not wait for the
@@ -61,6 +65,9 @@ export type NodeLinksInput = {
   /** PEM text of the cluster's private key. */
   readonly privateKey: string;
   readonly handshakeLimits: HandshakeLimits;
+  /** A pool that others use too, and that its owner closes. */
+  readonly pool?: ConnectionPool;
+  readonly ownNode?: OwnNode;
   readonly handshakeTimeoutsMs?: Timeouts;
   readonly dialTimeoutsMs?: Timeouts;
   /** Without it, all nodes are dialled directly. */
@@ -71,12 +78,11 @@ export type NodeLinksInput = {
   };
 };
 
-/** Opens and caches connections to nodes. It does not reconnect automatically: callers retry with their own backoff. */
+/** It does not reconnect by itself. Callers may retry as often as they like: the dial policy protects the host. */
 export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #input: NodeLinksInput;
-  readonly #bulkConnections = new Map<string, BulkConnection>();
-  readonly #controlConnections = new Map<string, Connection>();
-  readonly #memberConnections = new Set<Connection>();
+  readonly #pool: ConnectionPool;
+  readonly #controlStreams = new Map<string, OpenStream>();
   /** The IDs of the nodes whose SSH login or socket stream has timed out before. */
   readonly #slowNodeIds = new Set<string>();
   readonly #gateways = new GatewayLinks((gateway, keepAlive) => this.#connect(gateway, keepAlive, undefined));
@@ -85,26 +91,26 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   constructor(input: NodeLinksInput) {
     this.#input = input;
+    this.#pool = input.pool ?? new ConnectionPool();
   }
 
-  /**
-   * Opens a control stream on a dedicated connection. Closing the stream closes the connection, and vice versa. For an
-   * edge node, `via` must be a gateway.
-   */
+  /** For an edge node, `via` must be a gateway. */
   async openControlStream(target: NodeTarget, via?: NodeTarget): Promise<ControlStream> {
-    const connection = await this.#openControl(target, via);
-    try {
-      const duplex = await this.#dial(connection, CONTROL_SOCKET, target);
-      // The bulk connection of an edge node notices a reboot or a lost gateway only after minutes, so a new session
-      // replaces it. The agent must answer first: a removal stops the agent, and still needs that connection.
-      if (this.#edgeRouteOf(target) !== undefined) duplex.prependOnceListener("data", () => this.#closeBulk(target.id));
-      this.#controlConnections.set(target.id, connection);
-      void this.#removeControlOnClose(target.id, connection);
-      return openFrameStream(duplex, connection.closed, () => connection.close());
-    } catch (error) {
-      connection.close();
-      throw error;
-    }
+    const ownNode = this.#asOwnNode(target);
+    if (ownNode !== undefined) return openFrameStream(await ownNode.dial(CONTROL_SOCKET));
+    const route = this.#edgeRouteOf(target);
+    // The coordinator's own node reaches only what the coordinator reaches.
+    const relay = via !== undefined && this.#asOwnNode(via) === undefined ? via : undefined;
+    const stream = await (route === undefined
+      ? this.#openStream(target, CONTROL_SOCKET, () =>
+          this.#pool.get(keyOf(target, "control", relay), () => this.#connectVia(target, relay)),
+        )
+      : this.#openEdgeControl(target, route, via));
+    this.#controlStreams.set(target.id, stream);
+    return openFrameStream(stream.duplex, stream.connection.closed, () => {
+      if (this.#controlStreams.get(target.id) === stream) this.#controlStreams.delete(target.id);
+      stream.release();
+    });
   }
 
   /**
@@ -112,8 +118,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * `createConnection` for node:http.
    */
   async dialAgentHttp(target: NodeTarget): Promise<Duplex> {
-    const connection = await this.#bulkConnection(target);
-    const stream = await this.#dial(connection, HTTP_SOCKET, target);
+    const stream = await (this.#asOwnNode(target)?.dial(HTTP_SOCKET) ?? this.#openBulkStream(target, HTTP_SOCKET));
     const { edge } = this.#input;
     if (edge?.routeOf(target.id) === undefined) return stream;
     const limit =
@@ -124,26 +129,20 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /**
-   * Opens a stream to the coordinator on a node, on a dedicated connection, so that no other stream delays it. The
-   * connection is never tunnelled through another node.
+   * Opens a stream to the coordinator on a node, on a connection that no transfer delays. That connection is
+   * not tunnelled through another node.
    */
   async openMemberStream(target: NodeTarget): Promise<MemberStream> {
-    const connection = await this.#connect(target, TRANSFER_KEEP_ALIVE, undefined);
-    this.#memberConnections.add(connection);
-    void connection.closed.then(() => this.#memberConnections.delete(connection));
-    try {
-      const duplex = await this.#dial(connection, PAIR_MEMBER_SOCKET, target);
-      duplex.on("error", () => connection.close()).once("close", () => connection.close());
-      return { duplex, close: () => connection.client.destroy() };
-    } catch (error) {
-      connection.close();
-      throw error;
-    }
+    const stream = await this.#openStream(target, PAIR_MEMBER_SOCKET, () =>
+      this.#pool.get(keyOf(target, "member"), () => this.#connect(target, TRANSFER_KEEP_ALIVE, undefined)),
+    );
+    const duplex = wrapChannel(stream.duplex).once("close", stream.release);
+    return { duplex, close: () => void duplex.destroy() };
   }
 
-  /** Like `openMemberStream`, but on the node's bulk connection, which saves a login. */
+  /** Like `openMemberStream`, but on the node's bulk connection. */
   async openBulkMemberStream(target: NodeTarget): Promise<MemberStream> {
-    const duplex = await this.#dial(await this.#bulkConnection(target), PAIR_MEMBER_SOCKET, target);
+    const duplex = await this.#openBulkStream(target, PAIR_MEMBER_SOCKET);
     duplex.on("error", () => duplex.destroy());
     return { duplex, close: () => void duplex.resume().destroy() };
   }
@@ -153,7 +152,18 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * such as the one that uninstalls davit.
    */
   async openShell(target: NodeTarget): Promise<HostShell> {
-    return new SshHostShell(await this.#bulkConnection(target), { rootAccess: "is-root" });
+    const ownNode = this.#asOwnNode(target);
+    if (ownNode !== undefined) return ownNode.shell;
+    const { connection, hold } = await this.#bulkConnection(target);
+    // A shell serves a removal, which ends with `closeNodeConnections`.
+    hold();
+    return new SshHostShell(connection, { rootAccess: "is-root" });
+  }
+
+  /** Keeps the last login of a join for a while, because the join may have used up the host's rate limit. */
+  keepSpareConnection(id: string, connection: Connection): void {
+    const { target: address, hostKey } = connection;
+    this.#pool.keep(keyOf({ id, address, hostKey, jump: [] }, "spare"), connection);
   }
 
   /**
@@ -192,8 +202,9 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   /** Closes the connections to a removed node. */
   closeNodeConnections(id: string): void {
-    this.#controlConnections.get(id)?.close();
+    this.#controlStreams.get(id)?.connection.close();
     this.#closeBulk(id);
+    this.#pool.close(id);
     this.#slowNodeIds.delete(id);
     this.#bandwidthLimits.delete(id);
     this.#gateways.forgetNode(id);
@@ -209,43 +220,54 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     this.#gateways.keepOnly(gateways);
   }
 
-  /** Closes all connections and prevents new ones. */
+  /** Closes all connections and prevents new ones. In a shared pool, it closes only the bulk connections. */
   close(): void {
     this.#isClosed = true;
-    for (const connection of [...this.#controlConnections.values(), ...this.#memberConnections]) connection.close();
-    for (const id of this.#bulkConnections.keys()) this.#closeBulk(id);
+    for (const { release } of this.#controlStreams.values()) release();
+    for (const id of this.#pool.nodeIds) {
+      this.#closeBulk(id);
+      if (this.#input.pool === undefined) this.#pool.close(id);
+    }
     this.#gateways.keepOnly([]);
   }
 
-  async #removeControlOnClose(id: string, connection: Connection): Promise<void> {
-    await connection.closed;
-    if (this.#controlConnections.get(id) === connection) this.#controlConnections.delete(id);
+  #asOwnNode({ id }: NodeTarget): OwnNode | undefined {
+    const { ownNode } = this.#input;
+    return !this.#isClosed && ownNode?.id() === id ? ownNode : undefined;
   }
 
-  #closeBulk(id: string): void {
-    const entry = this.#bulkConnections.get(id);
-    this.#bulkConnections.delete(id);
+  /** Opens a stream on a connection of the pool. If that connection turns out to be broken, it logs in again. */
+  async #openStream(target: NodeTarget, path: string, get: () => Promise<PooledConnection>): Promise<OpenStream> {
+    for (;;) {
+      const { connection, isReused, hold, retire } = await get();
+      try {
+        const duplex = await this.#dial(connection, path, target, isReused ? REUSE_TIMEOUT_MS : undefined);
+        return { duplex, connection, release: hold() };
+      } catch (error) {
+        if (error instanceof SocketUnreachableError) throw error;
+        retire();
+        if (!isReused) throw error;
+      }
+    }
+  }
+
+  async #openBulkStream(target: NodeTarget, path: string): Promise<Duplex> {
+    const { connection, hold } = await this.#bulkConnection(target);
+    return (await this.#dial(connection, path, target)).once("close", hold());
+  }
+
+  #closeBulk(id: string, kept?: PoolKey): void {
+    const matches = ({ purpose, host, route }: PoolKey): boolean =>
+      purpose === "bulk" && (host !== kept?.host || route !== kept.route);
     // Through a gateway, an orderly close would wait for a node that may never answer.
-    const isEdgeNode = this.#input.edge?.routeOf(id) !== undefined;
-    entry?.pendingConnection.then(
-      (connection) => (isEdgeNode ? connection.client.destroy() : connection.close()),
-      () => undefined,
-    );
+    this.#pool.close(id, matches, this.#input.edge?.routeOf(id) !== undefined);
   }
 
-  async #bulkConnection(target: NodeTarget): Promise<Connection> {
-    const connectionKey = JSON.stringify([target.address, target.hostKey, target.jump]);
-    const cached = this.#bulkConnections.get(target.id);
-    if (cached?.connectionKey === connectionKey) return await cached.pendingConnection;
-    this.#closeBulk(target.id);
-    const pendingConnection = this.#openBulk(target);
-    const entry: BulkConnection = { connectionKey, pendingConnection };
-    this.#bulkConnections.set(target.id, entry);
-    const evict = (): void => {
-      if (this.#bulkConnections.get(target.id) === entry) this.#bulkConnections.delete(target.id);
-    };
-    pendingConnection.then((connection) => connection.closed.then(evict), evict);
-    return await pendingConnection;
+  /** A change of the node's address, host key or jump hosts replaces the connection. */
+  #bulkConnection(target: NodeTarget): Promise<PooledConnection> {
+    const key = keyOf(target, "bulk");
+    this.#closeBulk(target.id, key);
+    return this.#pool.get(key, () => this.#openBulk(target));
   }
 
   /**
@@ -255,7 +277,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   async #openBulk(target: NodeTarget): Promise<Connection> {
     const route = this.#edgeRouteOf(target);
     if (route !== undefined) return await this.#connectToEdgeNode(target, route, "bulk");
-    const through = this.#controlConnections.get(target.id)?.relay;
+    const through = this.#controlStreams.get(target.id)?.connection.relay;
     return await this.#connect(target, TRANSFER_KEEP_ALIVE, through);
   }
 
@@ -263,15 +285,24 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     return this.#input.edge?.routeOf(id);
   }
 
-  async #openControl(target: NodeTarget, via: NodeTarget | undefined): Promise<Connection> {
-    const route = this.#edgeRouteOf(target);
-    if (route === undefined) return await this.#connectVia(target, CONTROL_KEEP_ALIVE, via);
+  /** The connection ends with the stream, because its slow keep-alive would not show in time that it is broken. */
+  async #openEdgeControl(target: NodeTarget, route: EdgeRoute, via: NodeTarget | undefined): Promise<OpenStream> {
     const gateways = route.gateways.filter(({ id }) => via === undefined || id === via.id);
+    const connection = await this.#connectToEdgeNode(target, { ...route, gateways }, "control").catch(
+      (error: unknown) => {
+        // No gateway reaches the node, so its transfers should fail now instead of waiting.
+        if (via === undefined) this.#closeBulk(target.id);
+        throw error;
+      },
+    );
     try {
-      return await this.#connectToEdgeNode(target, { ...route, gateways }, "control");
+      const duplex = await this.#dial(connection, CONTROL_SOCKET, target);
+      // The bulk connection of an edge node notices a reboot or a lost gateway only after minutes, so a new session
+      // replaces it. The agent must answer first: a removal stops the agent, and still needs that connection.
+      duplex.prependOnceListener("data", () => this.#closeBulk(target.id));
+      return { duplex, connection, release: () => connection.close() };
     } catch (error) {
-      // No gateway reaches the node, so its transfers should fail now instead of waiting.
-      if (via === undefined) this.#closeBulk(target.id);
+      connection.close();
       throw error;
     }
   }
@@ -291,12 +322,12 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     }
   }
 
-  async #connectVia(target: NodeTarget, keepAlive: KeepAlive, via: NodeTarget | undefined): Promise<Connection> {
-    if (via === undefined) return await this.#connect(target, keepAlive, undefined);
+  async #connectVia(target: NodeTarget, via: NodeTarget | undefined): Promise<Connection> {
+    if (via === undefined) return await this.#connect(target, CONTROL_KEEP_ALIVE, undefined);
     if (this.#edgeRouteOf(via) !== undefined)
       throw new DavitError("ssh_failed", `cannot connect to ${target.name} through ${via.name}: it is an edge node`);
-    const through = this.#controlConnections.get(via.id) ?? (await this.#bulkConnection(via));
-    return await this.#connect(target, keepAlive, through);
+    const through = this.#controlStreams.get(via.id) ?? (await this.#bulkConnection(via));
+    return await this.#connect(target, CONTROL_KEEP_ALIVE, through.connection);
   }
 
   async #connect(
@@ -337,21 +368,22 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     };
   }
 
-  async #dial(connection: Connection, path: string, target: NodeTarget): Promise<Duplex> {
+  async #dial(connection: Connection, path: string, target: NodeTarget, shortTimeoutMs?: number): Promise<Duplex> {
     const pendingStream = dialSocket(connection, path);
     const errorPrefix = `cannot reach the ${path === PAIR_MEMBER_SOCKET ? "coordinator on" : "agent of"} ${target.name}`;
     const { dialTimeoutsMs = TIMEOUTS_MS } = this.#input;
     const route = this.#edgeRouteOf(target);
     const directTimeoutMs = this.#slowNodeIds.has(target.id) ? dialTimeoutsMs.slow : dialTimeoutsMs.normal;
-    const timeoutMs = route === undefined ? directTimeoutMs : edgeTimeoutsOf(route.leaseMs).handshakeTimeoutMs;
+    const timeoutMs =
+      shortTimeoutMs ?? (route === undefined ? directTimeoutMs : edgeTimeoutsOf(route.leaseMs).handshakeTimeoutMs);
     let timer: ReturnType<typeof setTimeout> | undefined;
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
         pendingStream.then(
-          (lateStream) => lateStream.destroy(),
+          (lateStream) => lateStream.resume().destroy(),
           () => undefined,
         );
-        this.#slowNodeIds.add(target.id);
+        if (shortTimeoutMs === undefined) this.#slowNodeIds.add(target.id);
         reject(new DavitError("ssh_failed", `${errorPrefix}: no answer within ${timeoutMs / 1000} s`));
       }, timeoutMs);
     });
@@ -369,16 +401,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 }
 
-/**
- * Adds the failure by which `davit status` chooses its remedy. The message says if the host is a jump host. Otherwise
- * users would mistake its address for the node's.
- */
-function withFailure(error: unknown, jump: readonly SshTarget[]): unknown {
-  if (!(error instanceof ConnectError)) return error;
-  const { kind, target, reason, hint, fingerprint = "FINGERPRINT" } = error;
-  const isJumpHost = jump.some((hop) => formatTarget(hop) === target);
-  const message = isJumpHost ? `cannot connect to the jump host ${target}: ${reason}` : error.message;
-  if (kind === "host_key_changed")
-    return new NodeConnectionError(message, { kind, fingerprint, ...(isJumpHost && { isJumpHost }) }, error);
-  return isJumpHost ? new NodeConnectionError(message, { kind: "jump_host_unreachable" }, error, hint) : error;
+function keyOf(
+  { id, address, hostKey, jump }: Pick<NodeTarget, "address" | "hostKey" | "jump"> & { readonly id: string },
+  purpose: Purpose,
+  via?: NodeTarget,
+): PoolKey {
+  return { nodeId: id, host: `${formatAddress(address)} ${hostKey}`, route: via?.id ?? JSON.stringify(jump), purpose };
 }

@@ -65,6 +65,7 @@ export async function join(
     clusterKey: { publicKey: publicKeyLine(clusterKey), privateKey: clusterKey },
     binaryFor: agentBinary,
     handshakeLimits,
+    keepConnection: (connection) => connection.close(),
     wallNowMs: () => Date.now(),
     monotonicNowMs: () => performance.now(),
     report,

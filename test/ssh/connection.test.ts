@@ -8,14 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
-import {
-  TRANSFER_KEEP_ALIVE,
-  connect,
-  type Connection,
-  type Hop,
-  type KeepAlive,
-  withJoinedWrites,
-} from "../../src/ssh/connection.ts";
+import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "../../src/ssh/connection.ts";
 import { dialSocket } from "../../src/ssh/dial.ts";
 import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { SshHostShell } from "../../src/ssh/host-shell.ts";
@@ -24,6 +17,7 @@ import { CONTROL_SOCKET } from "../../src/ssh/paths.ts";
 import type { HostKeyRule } from "../../src/ssh/target.ts";
 import { closeFakeHosts, credentialsOf, type FakeHost, makeKey, startFakeHost, startRelay } from "./fake-host.ts";
 import { permanentLoginFailure } from "../../src/ssh/permanent-login-failures.ts";
+import { withJoinedWrites } from "../../src/ssh/tcp.ts";
 const key = makeKey();
 const handshakeLimits = new HandshakeLimits();
 const opened: Connection[] = [];

@@ -1,8 +1,9 @@
 // Tests the limits on concurrent SSH handshakes, and the reconnect backoff.
 
 import { expect, test } from "vitest";
-import { Semaphore, HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { reconnectDelayMs } from "../../src/ssh/reconnect.ts";
+import { Semaphore } from "../../src/ssh/semaphore.ts";
 
 /** Creates jobs that finish when the test says so, and counts how many run at once. */
 function makeWork(): { start: () => Promise<void>; finishOne: () => void; peak: () => number; running: () => number } {

@@ -37,6 +37,7 @@ import { deepEqual } from "../../core/model/canonical.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import type { Coordinator } from "../coordinator.ts";
 import { type MeshWaitInput, waitForMesh } from "./wait-for-mesh.ts";
+import type { NodeLinks } from "../../ssh/node-links.ts";
 
 /**
  * Timeout from committing the node record to the first heartbeat. The agent has already responded, so only the session
@@ -58,6 +59,7 @@ export type NodeJoinerInput = {
   readonly random: Random;
   readonly commandContext: () => CommandContext;
   readonly handshakeLimits: HandshakeLimits;
+  readonly links: Pick<NodeLinks, "keepSpareConnection">;
   readonly issuerKeys: () => readonly string[];
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaryProvider;
@@ -173,6 +175,7 @@ export class NodeJoiner {
       clusterKey,
       binaryFor,
       handshakeLimits,
+      keepConnection: (connection) => this.#input.links.keepSpareConnection(id, connection),
       wallNowMs: () => clock.nowMs(),
       monotonicNowMs: () => clock.bootMs(),
       report: (progress) => {

@@ -9,6 +9,7 @@ import type { ConnectionFailure } from "../model/errors.ts";
 import { conditionTexts, describeCondition } from "../model/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
+import { quoteWord } from "../model/shell-word.ts";
 
 export type CoordinatorFacts = {
   readonly coordinatorVersion: string;
@@ -167,6 +168,10 @@ function connectionRemedy({ name, address, edge }: NodeView, failure: Connection
       return `Run davit node update ${name} --address ${failure.address}`;
     case "jump_host_unreachable":
       return "Check that the jump host runs and accepts the cluster's key. The node itself may still be working.";
+    case "login_refused":
+      return `The SSH server of ${name} does not let the user davit in. If its configuration has AllowUsers or AllowGroups, add davit there, and reload it. Otherwise journalctl -u ssh on ${name} shows why.`;
+    case "port_closed":
+      return `If the SSH server of ${name} has a new port, run davit node update ${name} --address ${quoteWord(`${address.replace(/:\d+$/, "")}:PORT`)}. Otherwise start that server, or wait until the host has booted.`;
   }
 }
 

@@ -31,6 +31,8 @@ import { type ChosenAddress, chooseOwnAddress } from "./own-address.ts";
 import { parseNodeFile } from "./node-file.ts";
 import { type CheckedHost, checkHost, installNode } from "./install-node.ts";
 import type { HostData } from "../../core/commands/add-node.ts";
+import { type RateLimitWait, waitingForRateLimit } from "../../ports/rate-limit.ts";
+import { waitForCloudInit } from "./cloud-init.ts";
 
 export type JoinInput = {
   readonly request: UserSshLogin;
@@ -65,6 +67,8 @@ export type JoinInput = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: (architecture: Architecture) => Promise<CompressibleBinary>;
   readonly handshakeLimits: HandshakeLimits;
+  /** Takes over the connection with the cluster's key, when the join is done with it. */
+  readonly keepConnection: (connection: Connection) => void;
   /** The coordinator's wall clock, milliseconds since 1970. */
   readonly wallNowMs: () => number;
   /** A clock for durations, in milliseconds. */
@@ -102,7 +106,9 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   try {
     const { root, facts, formerId: previousNodeId } = await preflightStep(steps, input, connection);
     // The upload uses its own connection, so that the upload does not delay all other commands.
-    uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
+    uploadConnection = await waitingForRateLimit(waitOf(input, "agent"), () =>
+      connectAsUser(input.request, input.handshakeLimits, connection),
+    );
     const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.chooseNodeName(facts.hostName);
     const {
@@ -138,6 +144,10 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   }
 }
 
+function waitOf({ report }: JoinInput, step: string): RateLimitWait {
+  return { sleep: Bun.sleep, onWait: (message) => report({ step, state: "started", message, elapsedMs: 0 }) };
+}
+
 function preflightStep(
   steps: StepRunner,
   input: JoinInput,
@@ -154,6 +164,8 @@ function preflightStep(
   const host = input.meshHost ?? request.host;
   return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
+    // A host that adds itself may be doing so from cloud-init.
+    if (root.problems.length === 0 && !isLoopback(request.host)) await waitForCloudInit(root.shell, reportProgress);
     const { value, message } = await checkHost(steps, reportProgress, {
       shell: root.shell,
       context: {
@@ -237,11 +249,13 @@ async function verifyAgentConnection(
     hostKeyRule: { kind: "pinned", hostKey },
   };
   const [first, ...rest] = [...jumpHops, nodeHop];
-  const connection = await connect([first ?? nodeHop, ...rest], {
-    handshakeLimits: input.handshakeLimits,
-    ...JOIN_TIMEOUTS,
-    keepAlive: FIRST_LOGIN_KEEP_ALIVE,
-  });
+  const connection = await waitingForRateLimit(waitOf(input, "answer"), () =>
+    connect([first ?? nodeHop, ...rest], {
+      handshakeLimits: input.handshakeLimits,
+      ...JOIN_TIMEOUTS,
+      keepAlive: FIRST_LOGIN_KEEP_ALIVE,
+    }),
+  );
   try {
     const frame = await readFirstFrame(connection);
     if (frame.type !== "challenge")
@@ -256,19 +270,16 @@ async function verifyAgentConnection(
         { hint: "run the same command again" },
       );
     }
-    return {
-      value: undefined,
-      message: `connected to agent ${frame.agentVersion}`,
-    };
-  } finally {
+    input.keepConnection(connection);
+    return { value: undefined, message: `connected to agent ${frame.agentVersion}` };
+  } catch (error) {
     connection.close();
+    throw error;
   }
 }
 
 async function readFirstFrame(connection: Connection): Promise<AgentFrame> {
-  const stream = openFrameStream(await dialSocket(connection, CONTROL_SOCKET), connection.closed, () =>
-    connection.close(),
-  );
+  const stream = openFrameStream(await dialSocket(connection, CONTROL_SOCKET), connection.closed);
   let timer: ReturnType<typeof setTimeout> | undefined;
   try {
     return await new Promise<AgentFrame>((resolve, reject) => {

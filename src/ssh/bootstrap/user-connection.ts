@@ -16,7 +16,7 @@ import type { StepRunner } from "./steps.ts";
 export type UserSshLogin = Omit<JoinRequest, "name" | "labels">;
 
 /** The timeouts for a join. They are longer than those for existing nodes, because a user is waiting for the result. */
-export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000 } as const;
+export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000, isForUser: true } as const;
 
 /**
  * Connects with the user's keys. If `previousConnection` is given, the hosts must present the same host keys as on that

@@ -1,5 +1,5 @@
 // Connects one coordinator of a primary/standby pair to the other and to the agents, over SSH with the cluster's key.
-// This module does not reuse the connections that manage the nodes, because only the primary has such connections.
+// It exists in both roles, so it owns the pool of connections with which the primary also manages the nodes.
 
 import type { Duplex } from "node:stream";
 import { reasonOf } from "../../../core/model/errors.ts";
@@ -9,13 +9,16 @@ import type { State } from "../../../core/model/world.ts";
 import type { BlobStore } from "../../../images/blob-store.ts";
 import type { PairNetwork, PeerStream } from "../../../ports/pair.ts";
 import type { MemberStream, NodeLinks } from "../../../ssh/node-links.ts";
-import { openSshConnections } from "../../host-operations.ts";
+import { openSshConnections, type SharedSsh } from "../../host-operations.ts";
 import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
 import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";
+import { ConnectionPool } from "../../../ssh/connection-pool.ts";
+import { HandshakeLimits } from "../../../ssh/handshake-limits.ts";
 
 export type SshPairNetwork = PairNetwork & {
-  /** Returns a dialer whose streams each have a connection of their own. */
+  readonly sharedSsh: SharedSsh;
+  /** Returns a dialer whose streams no transfer delays. */
   readonly dialerOf: (node: Node, state: State) => MemberDialer;
   readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[], state: State) => Promise<void>;
   readonly close: () => void;
@@ -24,13 +27,17 @@ export type SshPairNetwork = PairNetwork & {
 /** `decrypt` is not called until the first use, because a new standby's state does not contain the cluster's key yet. */
 export function createSshPairNetwork(blobs: BlobStore, decrypt: (encrypted: string) => string): SshPairNetwork {
   const layers = new LayerSender(blobs);
+  const pool = new ConnectionPool();
+  const sharedSsh = { handshakeLimits: new HandshakeLimits(), pool };
   let links: NodeLinks | undefined;
-  const linksOf = (state: State): NodeLinks => (links ??= openSshConnections(state, decrypt).links);
+  const linksOf = (state: State): NodeLinks =>
+    (links ??= openSshConnections(state, decrypt, undefined, sharedSsh).links);
   const dialerOf: SshPairNetwork["dialerOf"] = (node, state) => async (request) =>
     sendRequestLine(await linksOf(state).openMemberStream(node), request);
   const bulkDialerOf: SshPairNetwork["dialerOf"] = (node, state) => async (request) =>
     sendRequestLine(await linksOf(state).openBulkMemberStream(node), request);
   return {
+    sharedSsh,
     dialerOf,
     dialMember: async (node, state) => toPeerStream(await dialerOf(node, state)({ service: "pair" })),
     dialAgent: async (node, state) => await linksOf(state).openControlStream(node),
@@ -38,7 +45,10 @@ export function createSshPairNetwork(blobs: BlobStore, decrypt: (encrypted: stri
     sendLayers: (standby, images, state, onProgress) =>
       layers.send(bulkDialerOf(standby, state), images.flatMap(blobsOf), onProgress),
     sendBlobs: (standby, wanted, state) => layers.send(bulkDialerOf(standby, state), wanted),
-    close: () => links?.close(),
+    close: () => {
+      links?.close();
+      for (const id of pool.nodeIds) pool.close(id);
+    },
   };
 }
 

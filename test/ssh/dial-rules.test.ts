@@ -1,0 +1,84 @@
+// Tests how often davit dials a host, against a model of `ufw limit`. test/lab/long/rate-limit.test.ts uses the real one.
+
+import { expect, test } from "vitest";
+import { RateLimitError, waitingForRateLimit } from "../../src/ports/rate-limit.ts";
+import { ConnectError } from "../../src/ssh/connect-error.ts";
+import { remainingLimitMs } from "../../src/ssh/dial-rules.ts";
+import { type Dial, HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+
+const target = { user: "davit", host: "n2", port: 22 };
+const REFUSED = new ConnectError(target, "refused", { cause: new Error("connect ECONNREFUSED") });
+
+function hostWith({ isLimited = true, failsUntilMs = 0, failure = REFUSED }) {
+  const host = { nowMs: 0, attemptsMs: [] as number[] };
+  const countedMs: number[] = [];
+  const open = async () => {
+    host.attemptsMs.push(host.nowMs);
+    countedMs.push(host.nowMs);
+    if (isLimited && countedMs.filter((atMs) => host.nowMs - atMs <= 30_000).length >= 6) {
+      countedMs.push(host.nowMs);
+      throw REFUSED;
+    }
+    if (host.nowMs < failsUntilMs) throw failure;
+    return true;
+  };
+  const policy = new HandshakeLimits(new Map(), () => host.nowMs);
+  const dial = (changes: Partial<Dial> = {}) =>
+    policy.dial(
+      { target, through: undefined, hostKeyRule: { kind: "pinned", hostKey: "a" }, isForUser: false, ...changes },
+      open,
+    );
+  /** Three callers try four times a second. Returns when the first gets in. */
+  const insist = async (untilMs = 600_000) => {
+    for (; host.nowMs < untilMs; host.nowMs += 250)
+      if (await Promise.any([dial(), dial(), dial()]).catch(() => false)) return host.nowMs;
+    return Infinity;
+  };
+  return { host, dial, insist };
+}
+
+test("callers that never stop trying get past a rate limit, however long the SSH server was down", async () => {
+  for (let failsUntilMs = 0; failsUntilMs <= 120_000; failsUntilMs += 1_000)
+    expect(await hostWith({ failsUntilMs }).insist()).toBeLessThanOrEqual(Math.max(50_000, failsUntilMs + 11_000));
+});
+
+test("a host that boots is reached within two seconds of its SSH server", async () => {
+  for (let failsUntilMs = 0; failsUntilMs <= 15_000; failsUntilMs += 500)
+    expect(await hostWith({ isLimited: false, failsUntilMs }).insist()).toBeLessThanOrEqual(failsUntilMs + 2_000);
+});
+
+test("a host that has not answered is dialled again at once", async () => {
+  const failure = new ConnectError(target, "no answer", {});
+  expect(await hostWith({ isLimited: false, failsUntilMs: 60_250, failure }).insist()).toBe(60_250);
+});
+
+test("a rejected login is repeated slowly, but another host key or user is tried at once", async () => {
+  const failure = new ConnectError(target, "another key", { kind: "host_key_changed" });
+  const { host, dial, insist } = hostWith({ isLimited: false, failsUntilMs: 60_000, failure });
+  await insist(60_000);
+  expect(host.attemptsMs.filter((atMs) => atMs >= 30_000)).toHaveLength(3);
+  await expect(dial()).rejects.toBe(failure);
+  expect(await dial({ hostKeyRule: { kind: "pinned", hostKey: "b" } })).toBe(true);
+  expect(await dial({ isForUser: true })).toBe(true);
+});
+
+test("a user's sixth login says why it waits, leaves the host alone meanwhile, and succeeds", async () => {
+  const { host, dial } = hostWith({});
+  const messages: string[] = [];
+  const logIn = () => dial({ isForUser: true });
+  const sleep = async (delayMs: number) => {
+    await expect(logIn()).rejects.toBeInstanceOf(RateLimitError);
+    host.nowMs += delayMs;
+  };
+  for (let count = 0; count < 6; count++)
+    await waitingForRateLimit({ sleep, onWait: (text) => messages.push(text) }, logIn);
+  expect(host.attemptsMs).toEqual([0, 0, 0, 0, 0, 0, 30_001]);
+  expect(messages).toEqual([expect.stringMatching(/^n2 refuses.*ufw limit.*waiting 30 s/)]);
+});
+
+test("a user does not wait for a closed port, for a limit without end, or after the clock was set back", async () => {
+  await expect(hostWith({ failsUntilMs: 1 }).dial({ isForUser: true })).rejects.toBe(REFUSED);
+  const limit = new RateLimitError("n2", 1);
+  await expect(waitingForRateLimit({ sleep: async () => undefined }, () => Promise.reject(limit))).rejects.toBe(limit);
+  expect(remainingLimitMs({ acceptedAtMs: [], limitedAtMs: 3_600_000 }, 0)).toBe(0);
+});
