@@ -108,18 +108,21 @@ async function targetOf(
       const displayAddress = `ssh+token://${address.target}`;
       const token = requireToken(displayAddress, env, savedToken);
       const { openRelay } = await import("../ssh/user-shell.ts");
-      return {
-        kind: "dial",
-        dial: sshDialer(address.target, () => openRelay(address.target, env)),
-        displayAddress,
-        token,
-      };
+      return { ...(await sshTarget(address.target, env, () => openRelay(address.target, env))), displayAddress, token };
     }
-    case "ssh": {
-      const dial = sshDialer(address.target, () => openSocket(address, env));
-      return { kind: "dial", dial, displayAddress: `ssh://${address.target}` };
-    }
+    case "ssh":
+      return await sshTarget(address.target, env, () => openSocket(address, env));
   }
+}
+
+async function sshTarget(
+  target: string,
+  env: Environment,
+  connect: () => Promise<SshLink>,
+): Promise<Extract<ClientTarget, { kind: "dial" }>> {
+  const { keyring } = (await import("../ssh/user-logins.ts")).userLoginsOf(env);
+  const hasWaitedWithin = (periodMs: number): boolean => keyring.hasWaitedWithin(periodMs);
+  return { kind: "dial", dial: sshDialer(target, connect), hasWaitedWithin, displayAddress: `ssh://${target}` };
 }
 
 /** Beside an installed coordinator, no hint may name `davit up`, which would start a new, empty cluster. */
@@ -167,11 +170,11 @@ export async function openSocket(
   env: Environment,
 ): Promise<SshLink & { readonly close: () => void }> {
   const { connectWithUserFiles } = await import("../ssh/user-shell.ts");
-  const { dialSocket } = await import("../ssh/dial.ts");
+  const { socketDialer } = await import("../ssh/dial.ts");
   const { findRemoteSocket } = await import("./remote-socket.ts");
   const connection = await connectWithUserFiles(address.target, env, address.sshFiles);
   const path = await findRemoteSocket(connection, address.path);
-  return { dial: () => dialSocket(connection, path), closed: connection.closed, close: () => connection.close() };
+  return { dial: socketDialer(connection, path), closed: connection.closed, close: () => connection.close() };
 }
 
 /** Uses one SSH connection for all requests of the command. If it breaks, the next request opens a new one. */

@@ -34,10 +34,18 @@ export async function findRemoteSocket(connection: Connection, givenPath: string
   );
 }
 
+/** The sockets that sudo has opened, by their origin. Each occupies one of the few sessions that sshd allows. */
+const sudoSockets = new WeakMap<Connection, Map<string, Promise<string>>>();
+
 async function openWithSudo(connection: Connection, path: string): Promise<string> {
+  const sockets = sudoSockets.get(connection) ?? new Map<string, Promise<string>>();
+  const socket =
+    sockets.get(path) ?? runUntilClosed(connection, rootArgv("sudo", scriptArgv("davit-sudo", sudoSocketScript, path)));
+  sudoSockets.set(connection, sockets.set(path, socket));
   try {
-    return await runUntilClosed(connection, rootArgv("sudo", scriptArgv("davit-sudo", sudoSocketScript, path)));
+    return await socket;
   } catch (cause) {
+    sockets.delete(path);
     throw new DavitError(
       "forbidden",
       `cannot open ${path} as ${formatTarget(connection.target)}: permission denied, and sudo failed: ${reasonOf(cause)}`,

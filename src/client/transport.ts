@@ -24,6 +24,8 @@ export type ClientTarget =
   | {
       readonly kind: "dial";
       readonly dial: () => Promise<Duplex>;
+      /** Whether `dial` has recently waited for a person, such as for a passphrase. It then gets more time. */
+      readonly hasWaitedWithin?: (periodMs: number) => boolean;
       /** The coordinator's address, for error messages. */
       readonly displayAddress: string;
       readonly token?: string;
@@ -276,6 +278,7 @@ async function dial(target: ClientTarget & { readonly kind: "dial" }, timeoutMs:
   let hasTimedOut = false;
   const timeout = new Promise<never>((_resolve, reject) => {
     timer = setTimeout(() => {
+      if (target.hasWaitedWithin?.(timeoutMs / 2) === true) return void timer?.refresh();
       hasTimedOut = true;
       reject(unreachableError(target, `no connection within ${timeoutMs / 1_000} s`, "timeout"));
     }, timeoutMs);

@@ -1,146 +1,119 @@
-// Chooses the keys to offer to an SSH server, and builds the error for a server that rejects all of them. Key files are
-// offered first, because the user named them explicitly and the server limits the number of offers (MaxAuthTries,
-// default: 6).
+// Offers keys to an SSH server one at a time, and explains a login that has failed by what happened to them.
 
-import {
-  BaseAgent,
-  createAgent,
-  type AuthHandlerMiddleware,
-  type ParsedKey,
-  type SignCallback,
-  type SigningRequestOptions,
-  utils,
-} from "ssh2";
+import type { AnyAuthMethod, AuthHandlerMiddleware, Client } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ConnectError } from "./connect-error.ts";
-import { fingerprint } from "./host-keys.ts";
-import { type Credentials, type SshTarget } from "./target.ts";
+import { collectOffers, type KeyOffer, labelOf } from "./keys/offers.ts";
+import { SingleKeyAgent, withoutLoginTimeout } from "./keys/signed-login.ts";
+import type { Credentials, SshTarget } from "./target.ts";
 
-/** A key to offer: either a private key, or a public key with the ssh-agent that signs for it. */
-export type KeyOffer = { readonly label: string; readonly key: ParsedKey; readonly agent?: BaseAgent };
-
-export type Authentication = {
-  readonly handler: AuthHandlerMiddleware;
-  /** Builds the error to show when the server rejects the login. `reason` is the error message from ssh2. */
-  loginError(target: SshTarget, reason: string): DavitError;
+export type Login = {
+  readonly target: SshTarget;
+  readonly credentials: Credentials;
+  /** Replaces the keys of `credentials`. With these, a login without any key is tried first, as ssh does. */
+  readonly offers?: AsyncIterator<KeyOffer, undefined>;
 };
 
-/**
- * Collects the keys to offer. Unreadable keys are skipped, because another key may work. Rejects if no key is left.
- * The error code is then `invalid_input` if a key was unreadable, and `ssh_failed` otherwise.
- */
-export async function collectOffers(target: SshTarget, credentials: Credentials): Promise<readonly KeyOffer[]> {
-  const parsedKeys = credentials.identities.map((text) => tryParseKey(text));
-  const configuredKeys = parsedKeys.flatMap((key) => (key instanceof DavitError ? [] : [key]));
-  const fileOffers = configuredKeys
-    .filter((key) => key.isPrivateKey())
-    .map((key): KeyOffer => ({ key, label: `key file ${labelOf(key)}` }));
-  const agentResult = await agentOffers(credentials, configuredKeys);
-  const offers = [...fileOffers, ...agentResult.offers];
-  if (offers.length === 0)
-    throw parsedKeys.find((key) => key instanceof DavitError) ?? noKeysError(target, credentials, agentResult.problem);
-  return offers;
+type Offers = AsyncIterator<KeyOffer, undefined> | Iterator<KeyOffer, undefined>;
+
+export async function prepareAuthentication(client: Client, login: Login, timeoutMs: number): Promise<Authentication> {
+  const offers = login.offers ?? (await collectOffers(login.target, login.credentials)).values();
+  return new Authentication(client, login, offers, timeoutMs);
 }
 
-export async function prepareAuthentication(target: SshTarget, credentials: Credentials): Promise<Authentication> {
-  const offers = await collectOffers(target, credentials);
-  return {
-    handler: createAuthHandler(target, offers),
-    loginError: (loginTarget, reason) => loginError(loginTarget, reason, offers, credentials),
+class Authentication {
+  readonly #client: Client;
+  readonly #login: Login;
+  readonly #offers: Offers;
+  readonly #timeoutMs: number;
+  readonly #offered: KeyOffer[] = [];
+  /** A better explanation than that the server accepts none of the keys. */
+  #cause: DavitError | undefined;
+  #signing: KeyOffer | undefined;
+
+  constructor(client: Client, login: Login, offers: Offers, timeoutMs: number) {
+    this.#client = client;
+    this.#login = login;
+    this.#offers = offers;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  readonly handler: AuthHandlerMiddleware = (methodsLeft, _partial, next) => {
+    // Passing `false` makes ssh2 fail with an authentication error. Its type definitions omit this value.
+    void withoutLoginTimeout(this.#client, this.#timeoutMs, () => this.#nextMethod(methodsLeft))
+      .catch((error: unknown) => void (error instanceof DavitError && (this.#cause = error)))
+      .then((method) => next(method ?? (false as never)))
+      // ssh2 throws if the connection has ended meanwhile, which it has reported.
+      .catch(() => undefined);
   };
-}
 
-function tryParseKey(text: string): ParsedKey | DavitError {
-  try {
-    return parseKey(text);
-  } catch (error) {
-    if (error instanceof DavitError) return error;
-    throw error;
+  /** Returns the error to show for a failure that ssh2 reports, or undefined if the keys are not its cause. */
+  explain({ message, level }: Error & { readonly level?: string }): DavitError | undefined {
+    const { target, credentials } = this.#login;
+    if (this.#signing !== undefined) return unsignedError(target, this.#signing, "the server stopped waiting for it");
+    if (level !== "client-authentication" && !/too many authentication/i.test(message)) return undefined;
+    return this.#cause ?? loginError(target, message, this.#offered, credentials);
+  }
+
+  async #nextMethod(methodsLeft: readonly string[] | null): Promise<AnyAuthMethod | undefined> {
+    const { target, credentials, offers } = this.#login;
+    const username = target.user;
+    if (methodsLeft === null && offers !== undefined) return { type: "none", username };
+    if (methodsLeft?.includes("publickey") === false) throw otherMethodError(target, methodsLeft.join(" or "));
+    const { value: offer } = await this.#offers.next();
+    // This rejects with the reason why there is no key.
+    if (offer === undefined && this.#offered.length === 0) await collectOffers(target, credentials);
+    if (offer === undefined) return undefined;
+    if (this.#offered.some(({ blob }) => blob.equals(offer.blob))) return await this.#nextMethod(methodsLeft);
+    this.#offered.push(offer);
+    if (offer.privateKey !== undefined) return { type: "publickey", username, key: offer.privateKey };
+    const sign: KeyOffer["sign"] = (...request) => this.#sign(offer, request);
+    return { type: "agent", username, agent: new SingleKeyAgent(this.#client, { ...offer, sign }) };
+  }
+
+  /** The server asks for a signature only if it accepts the key. So a failure after this has another cause. */
+  async #sign(offer: KeyOffer, request: Parameters<KeyOffer["sign"]>): Promise<Buffer> {
+    const { target } = this.#login;
+    this.#signing = offer;
+    try {
+      this.#cause = insufficientKeyError(target, offer);
+      return await withoutLoginTimeout(this.#client, this.#timeoutMs, () => offer.sign(...request));
+    } catch (error) {
+      this.#cause = unsignedError(target, offer, reasonOf(error));
+      throw error;
+    } finally {
+      this.#signing = undefined;
+    }
   }
 }
 
-function parseKey(text: string): ParsedKey {
-  const parsed = utils.parseKey(text);
-  const key = Array.isArray(parsed) ? parsed[0] : parsed;
-  if (key === undefined || key instanceof Error) {
-    const reason = key?.message ?? "the file is empty";
-    const isEncrypted = /passphrase|encrypted/i.test(reason);
-    throw new DavitError("invalid_input", `cannot read the SSH key: ${reason}`, {
-      hint: isEncrypted
-        ? "load the key into ssh-agent (ssh-add), and do not pass the key file to davit"
-        : "use a private key in PEM or OpenSSH format",
-    });
-  }
-  return key;
-}
-
-async function agentOffers(
-  credentials: Credentials,
-  configuredKeys: readonly ParsedKey[],
-): Promise<{ readonly offers: readonly KeyOffer[]; readonly problem: string }> {
-  if (credentials.agentSocket === undefined) return { offers: [], problem: "" };
-  const agent = createAgent(credentials.agentSocket);
-  const privateKeyBlobs = new Set(configuredKeys.filter((key) => key.isPrivateKey()).map((key) => blobOf(key)));
-  const configuredBlobs = new Set(configuredKeys.map((key) => blobOf(key)));
-  try {
-    const keys = await identitiesOf(agent);
-    const offers = keys
-      .filter((key) => !privateKeyBlobs.has(blobOf(key)))
-      .filter((key) => credentials.identitiesOnly !== true || configuredBlobs.has(blobOf(key)))
-      .toSorted((left, right) => Number(configuredBlobs.has(blobOf(right))) - Number(configuredBlobs.has(blobOf(left))))
-      .map((key): KeyOffer => ({ key, agent, label: `agent key ${labelOf(key)}` }));
-    return { offers, problem: "" };
-  } catch (error) {
-    return { offers: [], problem: `the ssh-agent did not answer: ${reasonOf(error)}` };
-  }
-}
-
-function identitiesOf(agent: BaseAgent): Promise<readonly ParsedKey[]> {
-  return new Promise((resolve, reject) => {
-    agent.getIdentities((error, keys) => {
-      if (error) return reject(error);
-      const parsed = (keys ?? []).map((key) => utils.parseKey(key as Buffer | string | ParsedKey));
-      return resolve(parsed.flatMap((key) => (key instanceof Error ? [] : Array.isArray(key) ? key : [key])));
-    });
+function unsignedError(target: SshTarget, offer: KeyOffer, reason: string): DavitError {
+  return new ConnectError(target, `the server accepts the ${labelOf(offer)}, but that did not sign: ${reason}`, {
+    // If a person has declined, no caller may look for another way in.
+    kind: offer.source === "key file" ? "ssh_keys_refused" : undefined,
+    hint:
+      offer.source === "agent key"
+        ? "run the command again, and approve the request of your ssh-agent, or touch the security key"
+        : "run the command in a terminal and type the passphrase, or load the key with ssh-add",
   });
 }
 
-/** Wraps an ssh-agent and exposes only one of its keys, so that keys are offered one at a time. */
-class SingleKeyAgent extends BaseAgent<ParsedKey> {
-  readonly #agent: BaseAgent;
-  readonly #key: ParsedKey;
-
-  constructor(agent: BaseAgent, key: ParsedKey) {
-    super();
-    this.#agent = agent;
-    this.#key = key;
-  }
-
-  override getIdentities(callback: (error: Error | undefined, keys?: ParsedKey[]) => void): void {
-    callback(undefined, [this.#key]);
-  }
-
-  override sign(
-    key: ParsedKey,
-    data: Buffer,
-    options: SigningRequestOptions | SignCallback,
-    callback?: SignCallback,
-  ): void {
-    if (typeof options === "function") this.#agent.sign(key, data, {}, options);
-    else this.#agent.sign(key, data, options, callback);
-  }
+function insufficientKeyError(target: SshTarget, offer: KeyOffer): DavitError {
+  return new ConnectError(
+    target,
+    `the server knows the ${labelOf(offer)}, but lets nobody in as ${target.user} with it alone`,
+    {
+      kind: "ssh_keys_refused",
+      hint: "log in as another user, or see PermitRootLogin and AuthenticationMethods in the host's sshd_config: davit cannot give a password or a code",
+    },
+  );
 }
 
-function createAuthHandler(target: SshTarget, offers: readonly KeyOffer[]): AuthHandlerMiddleware {
-  const queue = [...offers];
-  return (methodsLeft, _partial, next) => {
-    const offer = methodsLeft === null || methodsLeft.includes("publickey") ? queue.shift() : undefined;
-    // Passing `false` makes ssh2 fail with an authentication error. Its type definitions omit this value.
-    if (offer === undefined) return next(false as never);
-    const username = target.user;
-    if (offer.agent === undefined) return next({ type: "publickey", username, key: offer.key as never });
-    return next({ type: "agent", username, agent: new SingleKeyAgent(offer.agent, offer.key) });
-  };
+function otherMethodError(target: SshTarget, methods: string): DavitError {
+  return new ConnectError(target, `the server asks for ${methods}, and davit logs in only with a key`, {
+    kind: "ssh_keys_refused",
+    hint: `set PubkeyAuthentication yes and AuthenticationMethods publickey for the users ${target.user} and davit in the host's sshd_config`,
+  });
 }
 
 function loginError(
@@ -149,7 +122,7 @@ function loginError(
   offers: readonly KeyOffer[],
   credentials: Credentials,
 ): DavitError {
-  const offeredKeys = offers.map((offer) => offer.label).join(", ");
+  const offeredKeys = offers.map(labelOf).join(", ");
   if (/too many authentication failures/i.test(reason)) {
     return new ConnectError(
       target,
@@ -168,24 +141,4 @@ function loginError(
       hint: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key: with IdentityFile in ~/.ssh/config, or --identity FILE if the command has that flag`,
     },
   );
-}
-
-function noKeysError(target: SshTarget, credentials: Credentials, problem: string): DavitError {
-  const identitiesOnlyNote =
-    credentials.identitiesOnly === true ? "; IdentitiesOnly excludes other keys of the ssh-agent" : "";
-  const reason =
-    problem === "" ? `there is no key to offer${identitiesOnlyNote}` : `there is no key to offer, ${problem}`;
-  return new ConnectError(target, reason, {
-    kind: "no_ssh_key",
-    hint: "load a key into ssh-agent (ssh-add), or name one: with IdentityFile in ~/.ssh/config, or --identity FILE if the command has that flag",
-  });
-}
-
-function labelOf(key: ParsedKey): string {
-  const comment = key.comment === "" ? "" : ` (${key.comment})`;
-  return `${key.type} ${fingerprint(key.getPublicSSH())}${comment}`;
-}
-
-export function blobOf(key: ParsedKey): string {
-  return key.getPublicSSH().toString("base64");
 }

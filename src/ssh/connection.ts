@@ -4,19 +4,19 @@
 import type { Duplex } from "node:stream";
 import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { prepareAuthentication } from "./authentication.ts";
+import { type Login, prepareAuthentication } from "./authentication.ts";
 import { ConnectError } from "./connect-error.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
-import { type Credentials, type HostKeyRule, type SshTarget } from "./target.ts";
+import { type HostKeyRule, type SshTarget } from "./target.ts";
 import type { SshAddress } from "../core/model/records.ts";
 import { openSocket } from "./tcp.ts";
 
 /** A jump host or the final host. */
-export type Hop = {
-  readonly target: SshTarget;
-  readonly credentials: Credentials;
+export type Hop = Login & {
   readonly hostKeyRule: HostKeyRule;
+  /** Opens the stream to the host, in place of a TCP connection from this machine. */
+  readonly openStream?: () => Promise<Duplex>;
 };
 
 /** A keep-alive is sent after `intervalMs` without any data from the host. */
@@ -113,7 +113,7 @@ async function openHop(
   const { wrapTunnel = (channel) => channel } = options;
   const socket =
     previousHop === undefined
-      ? await openSocket(target, options.connectTimeoutMs)
+      ? await (hop.openStream?.() ?? openSocket(target, options.connectTimeoutMs))
       : wrapTunnel(await forward(previousHop, target, options.connectTimeoutMs));
   try {
     return await options.handshakeLimits.run(`${target.host}:${target.port}`, () =>
@@ -182,27 +182,27 @@ async function handshake(
   options: ConnectOptions,
 ): Promise<Connection> {
   const { target, hostKeyRule } = hop;
-  const authentication = await prepareAuthentication(target, hop.credentials);
   const client = new Client();
+  const authentication = await prepareAuthentication(client, hop, options.handshakeTimeoutMs);
   const algorithmOptions = algorithmOptionsOf(hop);
   return await new Promise((resolve, reject) => {
     let hostKey = "";
     let hostKeyFailure: DavitError | undefined;
     let lastError = "the host closed the connection";
     const closed = new Promise<string>((resolveClosed) => client.once("close", () => resolveClosed(lastError)));
+    const fail = (error: Error): void =>
+      reject(hostKeyFailure ?? authentication.explain(error) ?? handshakeError(target, error, options));
     client.on("error", (error: Error & { level?: string }) => {
+      // After a key that did not sign, ssh2 goes on with the next one.
+      if (error.level === "agent") return;
       lastError = describeSshError(error.message);
-      const isAuthError = error.level === "client-authentication" || /too many authentication/i.test(error.message);
-      reject(
-        hostKeyFailure ??
-          (isAuthError ? authentication.loginError(target, error.message) : handshakeError(target, error, options)),
-      );
+      fail(error);
       client.destroy();
     });
     // A tunnelled stream stays half-open until this side closes it too, and keep-alives no longer run on it.
     client.once("end", () => socket.destroy());
     client.once("close", () => {
-      reject(hostKeyFailure ?? handshakeError(target, new Error(lastError), options));
+      fail(new Error(lastError));
       for (const jumpHost of jumpConnections.toReversed()) jumpHost.close();
     });
     client.once("ready", () => postponeKeepAlivesOnData(client, socket));

@@ -9,6 +9,7 @@ import type { Connection } from "./connection.ts";
 import { Semaphore } from "./semaphore.ts";
 import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
+import { waitingForFreeSession } from "./session-limit.ts";
 import { formatTarget } from "./target.ts";
 
 /** The argument of `davit agent dial` for each socket. */
@@ -30,6 +31,8 @@ const sessionLimits = new WeakMap<Connection, Semaphore>();
  */
 const connectionsWithWorkingForwarding = new WeakSet<Connection>();
 
+const DIAL_GREETING = "davit-is-connected";
+
 /** With this message, ssh2 fails the open requests of a connection that has closed. */
 const CONNECTION_CLOSED = "No response from server";
 
@@ -46,6 +49,35 @@ export async function dialSocket(connection: Connection, path: string): Promise<
       throw socketUnreachableError(connection, path, reasonOf(error));
     return await dialByCommand(connection, path, name);
   }
+}
+
+/**
+ * Returns a function that opens streams to any socket that the user may open, such as the coordinator's. If the server
+ * does not forward, they pass through the davit on that host.
+ */
+export function socketDialer(connection: Connection, path: string): () => Promise<Duplex> {
+  const command = quoteArgv([AGENT_BINARY, "agent", "dial", path, DIAL_GREETING]);
+  const byCommand = waitingForFreeSession(() => execGreeted(connection, command, DIAL_GREETING));
+  return () =>
+    dialSocket(connection, path).catch((error: unknown) =>
+      connectionsWithWorkingForwarding.has(connection)
+        ? Promise.reject(error)
+        : byCommand().catch(() => Promise.reject(error)),
+    );
+}
+
+/** Runs a command that relays a stream. Resolves once it has printed `greeting`, so nothing is sent to one that fails. */
+export function execGreeted(connection: Connection, command: string, greeting: string): Promise<Duplex> {
+  return new Promise((resolve, reject) => {
+    execStream(connection, command, command, (channel) => {
+      // An older davit quotes the greeting in its complaint about unknown arguments, but not at the end of a line.
+      channel.stderr.on("data", (text: Buffer) => void (text.includes(`${greeting}\n`) && resolve(channel)));
+      channel.once("error", reject);
+      channel.once("close", () => reject(new Error(`the key's command is not ${command}`)));
+      // A channel does not close while it has unread output.
+      channel.once("exit", (code: number | null) => void (code === 0 && channel.resume()));
+    }).catch(reject);
+  });
 }
 
 function forwardTo(connection: Connection, path: string): Promise<Duplex> {
@@ -107,11 +139,12 @@ export function execStream(
 
 /**
  * Starts a command that prints one line and then waits for the end of its input, which comes when the connection closes.
- * Resolves with that line. Rejects with the command's error output if it ends before.
+ * `signal` ends it earlier. Resolves with that line. Rejects with the command's error output if it ends before.
  */
-export function runUntilClosed(connection: Connection, argv: readonly string[]): Promise<string> {
+export function runUntilClosed(connection: Connection, argv: readonly string[], signal?: AbortSignal): Promise<string> {
   return new Promise((resolve, reject) => {
     execStream(connection, quoteArgv(argv), argv[0] ?? "", (channel) => {
+      signal?.addEventListener("abort", () => channel.end(), { once: true });
       let [stdout, stderr] = ["", ""];
       channel.on("data", (chunk: Buffer) => {
         stdout += chunk.toString();

@@ -1,8 +1,17 @@
-// Reads the files of davit's installation on this machine, such as those in paths.ts, which may not exist.
+// Reads files on this machine, such as those in paths.ts and the user's SSH files.
 
 import { existsSync, readFileSync } from "node:fs";
+import { DavitError } from "../core/model/errors.ts";
 
 /** Returns "" if the file does not exist. */
 export function readFileOrEmpty(path: string): string {
   return existsSync(path) ? readFileSync(path, "utf8") : "";
+}
+
+export function readOrThrow(file: string): string {
+  try {
+    return readFileSync(file, "utf8");
+  } catch (cause) {
+    throw new DavitError("invalid_input", `cannot read ${file}`, { cause });
+  }
 }

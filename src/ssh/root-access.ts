@@ -1,6 +1,7 @@
 // Determines how to get root access on a host: by direct login, or through sudo with or without a password.
 
 import { DavitError } from "../core/model/errors.ts";
+import type { ExecResult } from "../ports/host-shell.ts";
 import { lastLine, SshHostShell } from "./host-shell.ts";
 import type { Connection } from "./connection.ts";
 import type { RootAccess } from "./quote.ts";
@@ -33,6 +34,7 @@ export async function findRootAccess(
   const probeOutput = probeResult.stdout.trim();
   if (probeOutput === "is-root" || probeOutput === "sudo") return { access: probeOutput };
   const user = connection.target.user;
+  if (probeOutput !== "none" && probeOutput !== "refused") return { problem: unexpectedOutputError(user, probeResult) };
   if (probeOutput === "none") {
     return {
       problem: new DavitError("preflight_failed", `sudo is not installed, and ${user} is not root`, {
@@ -73,4 +75,16 @@ export async function findRootAccess(
       },
     ),
   };
+}
+
+/** Cloud images answer root's login with the name of the right user. A shell's start files may print text too. */
+function unexpectedOutputError(user: string, { stdout, stderr }: ExecResult): DavitError {
+  const output = (stdout.trim() || stderr.trim()).replaceAll(/[\s\p{Cc}]+/gu, " ").slice(0, 300);
+  const otherUser = /log ?in as the user "([\w.-]+)"/i.exec(output)?.[1];
+  return new DavitError("preflight_failed", `the host answers a command of ${user} with: ${output || "nothing"}`, {
+    hint:
+      otherUser === undefined
+        ? "log in with ssh, and make sure that `ssh HOST true` succeeds and prints nothing: look for an expired password, a forced command, or output of ~/.bashrc"
+        : `write ${otherUser}@ in place of ${user}@`,
+  });
 }

@@ -1,10 +1,9 @@
 // Lets the coordinator log in to a host as the user, without any of the user's keys. This machine logs in, and
-// authorizes a new key there for as long as its connection lasts.
+// authorizes a new key there until the work is done or its connection ends.
 
 import type { JoinRequest } from "../contract/nodes.ts";
-import { connectAsUser } from "./bootstrap/user-connection.ts";
+import type { Connection } from "./connection.ts";
 import { runUntilClosed } from "./dial.ts";
-import { HandshakeLimits } from "./handshake-limits.ts";
 import { createKeyPair } from "./key-pair.ts";
 import { scriptArgv } from "./script.ts";
 import holdKeyScript from "./scripts/hold-key.sh" with { type: "text" };
@@ -14,17 +13,20 @@ import holdKeyScript from "./scripts/hold-key.sh" with { type: "text" };
  * host key as usual, or else `ssh_keys_refused`.
  */
 export async function withTemporaryKey<Result>(
+  connection: Connection | undefined,
   request: JoinRequest,
   send: (request: JoinRequest) => Promise<Result>,
 ): Promise<Result> {
   const { publicKey, privateKey } = createKeyPair("davit-temporary");
-  const connection = await connectAsUser(request, new HandshakeLimits()).catch(() => undefined);
+  const done = new AbortController();
   try {
     if (connection !== undefined)
-      await runUntilClosed(connection, scriptArgv("davit-key", holdKeyScript, publicKey)).catch(() => undefined);
+      await runUntilClosed(connection, scriptArgv("davit-key", holdKeyScript, publicKey), done.signal).catch(
+        () => undefined,
+      );
     const { agentSocket: _localSocket, ...login } = request;
     return await send({ ...login, identities: [privateKey], identitiesOnly: true });
   } finally {
-    connection?.close();
+    done.abort();
   }
 }

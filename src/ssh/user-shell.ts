@@ -4,12 +4,12 @@
 import type { Duplex } from "node:stream";
 import type { HostShell } from "../ports/host-shell.ts";
 import type { Connection } from "./connection.ts";
-import { resolveOptionsOf, resolveTarget, type SshFiles } from "./config/resolve.ts";
-import { execStream } from "./dial.ts";
+import { resolveOptionsOf, resolveRoute, type SshFiles } from "./config/resolve.ts";
+import { execGreeted } from "./dial.ts";
 import { RELAY_COMMAND, RELAY_GREETING } from "./paths.ts";
-import { HandshakeLimits } from "./handshake-limits.ts";
+import { userLoginsOf } from "./user-logins.ts";
 import { waitingForFreeSession } from "./session-limit.ts";
-import { connectAsUser, openRootShell } from "./bootstrap/user-connection.ts";
+import { openRootShell } from "./bootstrap/user-connection.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -37,26 +37,15 @@ export async function openRelay(
   environment: Environment,
 ): Promise<{ readonly dial: () => Promise<Duplex>; readonly closed: Promise<string> }> {
   const connection = await connectWithUserFiles(target, environment);
-  const open = (): Promise<Duplex> =>
-    new Promise((resolve, reject) => {
-      execStream(connection, RELAY_COMMAND, RELAY_COMMAND, (channel) => {
-        channel.stderr.on("data", (text: Buffer) => void (text.includes(RELAY_GREETING) && resolve(channel)));
-        channel.once("error", reject);
-        channel.once("close", () => reject(new Error(`the key's command is not ${RELAY_COMMAND}`)));
-        // A channel does not close while it has unread output.
-        channel.once("exit", (code: number | null) => void (code === 0 && channel.resume()));
-      }).catch(reject);
-    });
+  const open = (): Promise<Duplex> => execGreeted(connection, RELAY_COMMAND, RELAY_GREETING);
   return { dial: waitingForFreeSession(open), closed: connection.closed };
 }
 
-/** Connects to "[user@]host[:port]". Rejects with `ssh_failed`. */
+/** Returns the command's connection to "[user@]host[:port]". Rejects with `ssh_failed`. */
 export async function connectWithUserFiles(
   target: string,
   environment: Environment,
   files?: SshFiles,
 ): Promise<Connection> {
-  const options = resolveOptionsOf(environment, files);
-  const { skippedKeyMessages: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, options);
-  return await connectAsUser({ ...access, acceptNewHostKey: false }, new HandshakeLimits());
+  return await userLoginsOf(environment).connect(resolveRoute(target, resolveOptionsOf(environment, files)));
 }

@@ -9,6 +9,8 @@ import { JoinPrompts } from "../../src/cli/node/join-prompts.ts";
 import { UserKeys } from "../../src/cli/node/user-keys.ts";
 import type { JoinRequest } from "../../src/contract/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
+import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
+import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { withTemporaryKey } from "../../src/ssh/temporary-key.ts";
 import { makeKey, startFakeHost } from "../ssh/fake-host.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
@@ -69,7 +71,8 @@ test("if there is no other way, a key is sent after one yes, if --identity names
 test("a temporary key is authorized on the host, and sent instead of the user's", async () => {
   const host = await startFakeHost({ authorized: [publicKey], onCommand: () => "added\n" });
   onTestFinished(() => host.close());
-  const { identities } = await withTemporaryKey({ ...REQUEST, ...host.target, acceptNewHostKey: true }, echo);
+  const request = { ...REQUEST, ...host.target, acceptNewHostKey: true };
+  const { identities } = await withTemporaryKey(await connectAsUser(request, new HandshakeLimits()), request, echo);
   expect(identities).toEqual([expect.stringContaining("PRIVATE KEY")]);
   expect(identities).not.toContain(privateKey);
   expect(host.commands.join()).toContain("davit-temporary");

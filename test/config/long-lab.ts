@@ -10,6 +10,7 @@ const WAITING_FILES = [
   "edge-ipv6",
   "edge-outage",
   "function-*",
+  "init-keys",
   "init-logins",
   "new-docker",
   "node-data",

@@ -1,14 +1,20 @@
 // Tests how davit reads OpenSSH's config and known_hosts files.
 
+import { execFileSync, spawnSync } from "node:child_process";
 import { createHmac } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
+import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { verifyHostKey, knownHostLinesFor, parseKnownHosts } from "../../src/ssh/config/known-hosts.ts";
 import { matchesPattern, matchesPatterns } from "../../src/ssh/config/patterns.ts";
-import { isEncrypted, parseTarget, type ResolveOptions, resolveTarget } from "../../src/ssh/config/resolve.ts";
+import { isEncrypted } from "../../src/ssh/config/key-files.ts";
+import { parseConfigLines } from "../../src/ssh/config/parse.ts";
+import { parseTarget, type ResolveOptions, resolveRoute, resolveTarget } from "../../src/ssh/config/resolve.ts";
 
+const ACCOUNT = execFileSync("id", ["-un"], { encoding: "utf8" }).trim();
+const WITH_SSH = { PATH: process.env["PATH"] };
 let home = "";
 
 beforeEach(() => {
@@ -148,7 +154,7 @@ describe("~/.ssh/config", () => {
   });
 
   test("tokens and environment variables in SSH config paths are expanded as ssh expands them", () => {
-    const { username, uid } = userInfo();
+    const [username, { uid }] = [ACCOUNT, userInfo()];
     const name = `key-web.lan-web-2222-admin-${username}-${uid}-%-work`;
     put(name, "one");
     put(
@@ -160,7 +166,7 @@ describe("~/.ssh/config", () => {
     expect(resolved.agentSocket).toBe(`${home}/.ssh/agent-web.sock`);
   });
 
-  test("an SSH key is skipped and reported if it requires a hardware token", () => {
+  test("of a security key only the public part is used, and the message names the ssh-agent", () => {
     const blob = Buffer.from("openssh-key-v1\0\0\0\0\u0004none\0\0\0\u0004none\0\0\0\u001ask-ssh-ed25519@openssh.com");
     put(
       "id_ed25519_sk",
@@ -170,7 +176,7 @@ describe("~/.ssh/config", () => {
     put("id_rsa", "one");
     put("config", "");
     const resolved = resolveTarget("web", options());
-    expect(resolved.identities).toEqual(["one"]);
+    expect(resolved.identities).toEqual(["one", "sk-ecdsa-sha2-nistp256@openssh.com AAAA me\n"]);
     expect(resolved.skippedKeyMessages).toEqual([
       expect.stringMatching(/id_ecdsa_sk needs a security key/),
       expect.stringMatching(/id_ed25519_sk needs a security key/),
@@ -186,10 +192,12 @@ describe("~/.ssh/config", () => {
     expect(verifyHostKey(parseKnownHosts(knownHosts.join("\n")), address, "AAAAshop").kind).toBe("known");
   });
 
-  test("ProxyCommand is rejected only for a host that would use it", () => {
-    put("config", "Host tunnel\n  ProxyCommand nc %h %p\n");
-    expect(() => resolveTarget("tunnel", options())).toThrow("ProxyCommand is not supported for tunnel");
-    expect(resolveTarget("web", options()).host).toBe("web");
+  test("a ProxyCommand gets the host's names, unless they mean something to a shell, and stays on this machine", () => {
+    put("config", "Host tunnel\n  ProxyCommand nc '%h'  %p %r\n");
+    expect(resolveRoute("me@tunnel", options()).target.proxyCommand).toBe("nc 'tunnel'  22 me");
+    expect(() => resolveRoute("a&b@tunnel", options())).toThrow('cannot pass "a&b" to a ProxyCommand');
+    expect(resolveTarget("tunnel", options())).not.toHaveProperty("proxyCommand");
+    expect(resolveRoute("web", options()).target.proxyCommand).toBeUndefined();
   });
 
   test("the SSH agent socket comes from SSH_AUTH_SOCK unless IdentityAgent overrides it", () => {
@@ -220,6 +228,68 @@ describe("~/.ssh/config", () => {
     expect(isEncrypted(keyWith("none"))).toBe(false);
     expect(isEncrypted(keyWith("aes256-ctr"))).toBe(true);
   });
+});
+
+describe("with OpenSSH", () => {
+  const withSsh = (): ResolveOptions => ({ home, environment: WITH_SSH });
+
+  test("Match exec chooses the agent, and ~ means $HOME", () => {
+    put("config", 'Match host * exec "test -z $SSH_TTY"\n IdentityAgent ~/Group\\ Containers/agent.sock\n');
+    put("known_hosts", "web ssh-ed25519 AAAAweb");
+    expect(resolveTarget("Web", withSsh())).toMatchObject({
+      host: "Web",
+      user: ACCOUNT,
+      agentSocket: `${home}/Group Containers/agent.sock`,
+      knownHosts: ["web ssh-ed25519 AAAAweb"],
+    });
+  });
+
+  test("a name with special characters reaches no command of the configuration", () => {
+    put("config", 'Match exec "true %r"\n Port 23\n');
+    expect(resolveTarget("a@web", withSsh()).port).toBe(23);
+    expect(() => resolveTarget("a*@web", withSsh())).toThrow("Match exec is not supported");
+  });
+
+  test.each([
+    "Host web\n ProxyJump me@edge:23,[fd00::1]\nHost edge\n IdentityFile ~/.ssh/one\n IdentityAgent '~/a b'",
+    'UserKnownHostsFile "~/.ssh/old hosts" ~/.ssh/more\nHostKeyAlias shop\nIdentitiesOnly yes',
+    "Include part\nHostName %h.lan\nCertificateFile ~/.ssh/one\nIdentityFile none",
+    'ProxyCommand nc "%h" %p\nProxyJump edge\nIdentityAgent none',
+  ])("ssh and davit's own parser find the same route in %j", (config) => {
+    put("one", "one");
+    put("part", "Port 2201");
+    put("old hosts", "shop ssh-ed25519 AAAAshop");
+    put("config", `User me\n${config}\n`);
+    const expected = resolveRoute("web", { home, environment: {} });
+    // Only ssh can read this.
+    put("config", `Match exec true\nUser me\n${config}\n`);
+    expect(resolveRoute("web", withSsh())).toEqual(expected);
+  });
+
+  test("a file that ssh rejects is still read", () => {
+    put("config", "NoSuchKeyword yes\nPort 23\n");
+    expect(resolveTarget("web", withSsh()).port).toBe(23);
+  });
+
+  test("a file outside of the home folder includes one beside it", () => {
+    put("config", "Include part\n");
+    put("part", "Port 23\n");
+    expect(resolveTarget("web", options({ home: join(home, "other"), environment: WITH_SSH })).port).toBe(23);
+  });
+
+  test("davit splits a line into the same words as ssh", () => {
+    const unit = fc.constantFrom("a", "b", " ", "\t", "\\", "\\", '"', "'", "#", '"a b"', "'\\ '");
+    fc.assert(
+      fc.property(fc.string({ unit, maxLength: 12, size: "max" }), (text) => {
+        const line = `SendEnv first ${text}`;
+        put("config", line);
+        const { status, stdout } = spawnSync("ssh", ["-GF", join(home, ".ssh/config"), "web"], { encoding: "utf8" });
+        fc.pre(status === 0);
+        expect(parseConfigLines(line, "config")[0]?.values).toEqual(stdout.match(/(?<=^sendenv ).*/gm));
+      }),
+      { numRuns: 100 },
+    );
+  }, 60_000);
 });
 
 describe("known hosts", () => {

@@ -15,6 +15,8 @@ export function makeKey(): SshKeyPair {
 export type FakeHostOptions = {
   /** The public key lines that are allowed to log in. */
   readonly authorized: readonly string[];
+  /** "none" lets everybody in, as Tailscale SSH does within its network. "password" accepts no key. */
+  readonly loginMethod?: "none" | "password";
   readonly allowsSocketForwarding?: boolean;
   /** Never answers a request for a socket stream, like an sshd that is still setting up the session. */
   readonly ignoresSocketRequests?: boolean;
@@ -85,6 +87,8 @@ export function credentialsOf(...keys: readonly SshKeyPair[]): Credentials {
 
 function authenticate(client: ServerConnection, options: FakeHostOptions, keysTried: string[]): void {
   client.on("authentication", (context) => {
+    if (options.loginMethod === "none") return context.accept();
+    if (options.loginMethod === "password") return context.reject(["password"]);
     if (context.method !== "publickey") return context.reject(["publickey"]);
     const offered = `${context.key.algo} ${context.key.data.toString("base64")}`;
     keysTried.push(offered);

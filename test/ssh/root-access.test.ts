@@ -1,7 +1,10 @@
 // Tests the classification of sudo's error messages. The messages come from the sources of sudo 1.9 and sudo-rs.
 
-import { expect, test } from "vitest";
-import { classifySudoError } from "../../src/ssh/root-access.ts";
+import { expect, onTestFinished, test } from "vitest";
+import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
+import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { classifySudoError, findRootAccess } from "../../src/ssh/root-access.ts";
+import { credentialsOf, makeKey, startFakeHost } from "./fake-host.ts";
 
 test.each([
   ["password-needed", "sudo: a password is required"],
@@ -14,4 +17,17 @@ test.each([
   ["refused", "sudo: /etc/sudo.conf is owned by uid 1000, should be 0"],
 ])("a sudo failure is classified as %s when sudo prints: %s", (answer, said) => {
   expect(classifySudoError(said)).toBe(answer);
+});
+
+test.each([
+  ['Please login as the user "ubuntu" rather than the user "root".', "write ubuntu@ in place of root@"],
+  ["This account is currently not available.", "`ssh HOST true`"],
+])("the error repeats a host that answers every command with: %s", async (output, hint) => {
+  const key = makeKey();
+  const host = await startFakeHost({ authorized: [key.publicKey], onCommand: () => `${output}\n\n` });
+  onTestFinished(() => host.close());
+  const login = { ...host.target, ...credentialsOf(key), jump: [], knownHosts: [], acceptNewHostKey: true };
+  const result = await findRootAccess(await connectAsUser(login, new HandshakeLimits()), undefined);
+  expect(result).toHaveProperty("problem.message", expect.stringContaining(output));
+  expect(result).toHaveProperty("problem.hint", expect.stringContaining(hint));
 });

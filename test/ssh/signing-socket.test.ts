@@ -7,19 +7,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createAgent } from "ssh2";
 import { expect, onTestFinished, test } from "vitest";
-import { blobOf, collectOffers } from "../../src/ssh/authentication.ts";
+import { collectOffers } from "../../src/ssh/keys/offers.ts";
 import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
 import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
-import { serveSignatures } from "../../src/ssh/signing-socket.ts";
+import { serveAsAgent } from "../../src/ssh/keys/agent-protocol.ts";
 import type { Credentials } from "../../src/ssh/target.ts";
 import { makeKey, startFakeHost } from "./fake-host.ts";
 
 async function serve(credentials: Credentials): Promise<string> {
   const offers = await collectOffers({ user: "root", host: "localhost", port: 22 }, credentials);
   const path = join(mkdtempSync(join(tmpdir(), "davit-sign-")), "agent.sock");
-  const server = createServer((stream) =>
-    serveSignatures(stream, new Map(offers.map((offer) => [blobOf(offer.key), offer]))),
-  );
+  const server = createServer((stream) => void serveAsAgent(stream, () => offers));
   await new Promise<void>((resolve) => void server.listen(path, resolve));
   onTestFinished(() => void server.close());
   return path;

@@ -134,6 +134,7 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         if (argv[1] === "control") return await dial(`${paths.runtimeDir}/control.sock`);
         if (argv[1] === "http") return await dial(`${paths.runtimeDir}/agent.sock`);
         if (argv[1] === "member") return await dial(`${paths.runtimeDir}-member.sock`);
+        if (argv[1]?.startsWith("/") === true) return await dial(argv[1], argv[2]);
         break;
       case "network-remove":
         return await removeNetwork(

@@ -6,16 +6,15 @@ import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { gatherFacts } from "../../ssh/bootstrap/preflight.ts";
-import { connectAsUser, openRootShell, type RootShell } from "../../ssh/bootstrap/user-connection.ts";
+import { openRootShell, type RootShell } from "../../ssh/bootstrap/user-connection.ts";
 import { formatKnownHostsLine, parseKnownHosts, verifyHostKey } from "../../ssh/config/known-hosts.ts";
-import { placesForHostKeys, type ResolveOptions, resolveTarget } from "../../ssh/config/resolve.ts";
+import { placesForHostKeys, type ResolveOptions, resolveRoute, resolveTarget } from "../../ssh/config/resolve.ts";
 import type { Connection } from "../../ssh/connection.ts";
-import { dialSocket } from "../../ssh/dial.ts";
-import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
+import { socketDialer } from "../../ssh/dial.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import { formatAddress } from "../../ssh/target.ts";
+import { userLoginsOf } from "../../ssh/user-logins.ts";
 import type { CliContext } from "../context.ts";
-import { toDisplayError } from "../node/add.ts";
 import { confirmHostKeys } from "../node/host-keys.ts";
 import type { JoinPrompts } from "../node/join-prompts.ts";
 import { poll } from "../poll.ts";
@@ -31,7 +30,6 @@ export type Inspection = {
   readonly context: CliContext;
   readonly prompts: JoinPrompts;
   readonly ssh: ResolveOptions;
-  readonly handshakeLimits: HandshakeLimits;
   readonly acceptsHostKeys: boolean;
   readonly sudoPassword: string | undefined;
 };
@@ -40,12 +38,13 @@ export type OpenHost = Host & { readonly shell: HostCommands };
 
 /** Rejects if the login or sudo fails. */
 export async function inspectHost(inspection: Inspection, target: string): Promise<OpenHost> {
-  const { context, ssh, handshakeLimits } = inspection;
-  const { skippedKeyMessages, lockedKeys: _locked, ...access } = resolveTarget(target, ssh);
+  const { context, ssh, prompts } = inspection;
+  const { skippedKeyMessages: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, ssh);
   const login = { ...access, acceptNewHostKey: true };
-  const connection = await connectAsUser(login, handshakeLimits).catch((error: unknown) =>
-    Promise.reject(toDisplayError(error, skippedKeyMessages)),
-  );
+  const connection = await userLoginsOf(context.env).connect(resolveRoute(target, ssh), {
+    acceptNewHostKey: true,
+    askPassphrase: prompts.askPassphrase,
+  });
   const newKeys = findNewKeys(connection, login, placesForHostKeys(target, ssh));
   const { shell, options: root } = await becomeRoot(inspection, connection, login, newKeys);
   const startMs = context.nowMs();
@@ -124,7 +123,7 @@ async function readCluster(
   socketPath: string,
 ): Promise<FoundCluster | undefined> {
   const path = await findRemoteSocket(connection, socketPath);
-  const client = createClient({ kind: "dial", dial: () => dialSocket(connection, path), displayAddress: path });
+  const client = createClient({ kind: "dial", dial: socketDialer(connection, path), displayAddress: path });
   const read = async (): Promise<FoundCluster> => ({
     ...(await client("GET /v1/version")),
     nodes: await client("GET /v1/nodes"),

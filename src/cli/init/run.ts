@@ -5,7 +5,6 @@ import packageJson from "../../../package.json" with { type: "json" };
 import { DavitError } from "../../core/model/errors.ts";
 import { describeRecoveryKey } from "../../core/model/state-backup.ts";
 import { resolveOptionsOf, type SshFiles } from "../../ssh/config/resolve.ts";
-import { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import { ClusterSelection } from "../clusters/cluster-selection.ts";
 import { checkContextName, warnIfEnvOverridesContext } from "../clusters/commands.ts";
 import { DEFAULT_CONTEXT, readContexts } from "../clusters/saved-contexts.ts";
@@ -105,7 +104,6 @@ async function checkHosts(
     context,
     prompts: new JoinPrompts(context, new JoinProgressPrinter(context)),
     ssh: resolveOptionsOf(context.env, sshFilesOf(context, flags)),
-    handshakeLimits: new HandshakeLimits(),
     acceptsHostKeys: flags.acceptHostKey,
     sudoPassword: await readSudoPassword(context, flags),
   };

@@ -13,7 +13,9 @@ import { compressBinary, type CompressibleBinary, hashOfFile } from "../../ssh/b
 import { parseNodeFile } from "../../ssh/bootstrap/node-file.ts";
 import { createStepRunner } from "../../ssh/bootstrap/steps.ts";
 import { connectStep, openRootShell } from "../../ssh/bootstrap/user-connection.ts";
-import { HandshakeLimits } from "../../ssh/handshake-limits.ts";
+import type { UserRoute } from "../../ssh/config/resolve.ts";
+import type { AskPassphrase } from "../../ssh/keys/keyring.ts";
+import { userLoginsOf } from "../../ssh/user-logins.ts";
 import { createCoordinatorCalls } from "../../ssh/invitation/coordinator-calls.ts";
 import { joinDevice } from "../../ssh/invitation/join-device.ts";
 import { decodeToken } from "../../ssh/invitation/token.ts";
@@ -23,15 +25,22 @@ import { findBinary } from "../upgrade/binaries.ts";
 
 export type EdgeJoin = {
   readonly request: JoinRequest;
+  readonly route: UserRoute;
+  readonly askPassphrase: AskPassphrase;
   readonly site: string | undefined;
   readonly report: (progress: JoinProgress) => void;
   readonly signal: AbortSignal;
 };
 
 /** Resolves when the node is ready. After a failure, another call continues where this one stopped. */
-export async function addEdgeNode(context: CliContext, { request, site, report, signal }: EdgeJoin): Promise<NodeView> {
+export async function addEdgeNode(
+  context: CliContext,
+  { request, route, askPassphrase, site, report, signal }: EdgeJoin,
+): Promise<NodeView> {
   const [client, { nowMs }] = [await context.client(), context];
-  const connection = await connectStep(createStepRunner(report, nowMs), request, new HandshakeLimits());
+  const connection = await connectStep(createStepRunner(report, nowMs), request, () =>
+    userLoginsOf(context.env).connect(route, { ...request, askPassphrase }),
+  );
   signal.addEventListener("abort", () => connection.close(), { once: true });
   try {
     const shell = await rootShellOf(connection, request.sudoPassword);

@@ -7,7 +7,7 @@ import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.t
 import { DavitError, type ErrorDetail, reasonOf } from "../../core/model/errors.ts";
 import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
-import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
+import type { LockedKey, ResolvedTarget, SshFiles } from "../../ssh/config/resolve.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { booleanFlag, repeatableFlag, stringFlag } from "../flags.ts";
@@ -219,7 +219,9 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
     for (let request = await withReplacement(job, target, nodes, buildJoinRequest(job, access), lockedKeys); ;) {
       const failedSteps: JoinProgress[] = [];
       try {
-        const node = await attemptJoin(job, request, (progress) => reportStep(job, target, progress, failedSteps));
+        const node = await attemptJoin(job, target, request, (progress) =>
+          reportStep(job, target, progress, failedSteps),
+        );
         for (const progress of failedSteps.filter(({ step }) => step === "ready")) {
           printer.printStep(target, progress);
           job.namesWithoutNetwork.add(node.name);
@@ -270,7 +272,7 @@ async function withReplacement(
   }
   for (let probe = withoutHostKeys({ ...request, replaces: old.id }); ;) {
     const report = (progress: JoinProgress): void => reportStep(job, target, progress, []);
-    const error = await attemptJoin(job, probe, report).catch((thrown: unknown) => thrown);
+    const error = await attemptJoin(job, target, probe, report).catch((thrown: unknown) => thrown);
     printer.endHost(target);
     const key = keyOfNewHost(request, error);
     if (key !== undefined) {
@@ -285,14 +287,24 @@ async function withReplacement(
 }
 
 async function attemptJoin(
-  { context, flags, signal, userKeys }: JoinJob,
+  { context, flags, signal, userKeys, prompts }: JoinJob,
+  target: string,
   request: JoinRequest,
   report: (progress: JoinProgress) => void,
 ): Promise<NodeView> {
+  const { resolveOptionsOf, resolveRoute } = await import("../../ssh/config/resolve.ts");
+  const route = resolveRoute(target, resolveOptionsOf(context.env, sshFilesOf(flags)));
   if (!flags.edge)
-    return await userKeys.use(request, async (login) => (await context.client()).join(login, report, signal));
+    return await userKeys.use(request, async (login) => (await context.client()).join(login, report, signal), route);
   const { addEdgeNode } = await import("./add-edge.ts");
-  return await addEdgeNode(context, { request, site: flags.site, report, signal });
+  return await addEdgeNode(context, {
+    request,
+    route,
+    askPassphrase: prompts.askPassphrase,
+    site: flags.site,
+    report,
+    signal,
+  });
 }
 
 function reportExistingMember({ printer }: JoinJob, target: string, node: NodeView): NodeView {
@@ -301,13 +313,12 @@ function reportExistingMember({ printer }: JoinJob, target: string, node: NodeVi
 }
 
 async function resolveSshTarget({ context, flags }: JoinJob, target: string): Promise<ResolvedTarget> {
-  const { resolveTarget } = await import("../../ssh/config/resolve.ts");
-  return resolveTarget(target, {
-    environment: context.env,
-    ...optionalField("home", context.env["HOME"]),
-    ...optionalField("identityFiles", flags.identity),
-    ...optionalField("configFile", flags.sshConfig),
-  });
+  const { resolveOptionsOf, resolveTarget } = await import("../../ssh/config/resolve.ts");
+  return resolveTarget(target, resolveOptionsOf(context.env, sshFilesOf(flags)));
+}
+
+function sshFilesOf({ identity, sshConfig }: JoinFlags): SshFiles {
+  return { ...optionalField("identityFiles", identity), ...optionalField("configFile", sshConfig) };
 }
 
 function buildJoinRequest(
@@ -380,9 +391,11 @@ async function findExistingMember(
  * Prepares an SSH error for display: removes the known_hosts line, which is meant for programs, and lists the key files
  * that could not be used.
  */
-export function toDisplayError(error: unknown, skippedKeyMessages: readonly string[]): unknown {
+function toDisplayError(error: unknown, skippedKeyMessages: readonly string[]): unknown {
   if (!(error instanceof DavitError) || error.code !== "ssh_failed") return error;
-  const details = error.details.filter(({ where }) => where !== "known_hosts");
+  const details = error.details.filter(
+    ({ where, message }) => where !== "known_hosts" && !skippedKeyMessages.includes(message),
+  );
   return new DavitError(error.code, error.message, {
     kind: error.kind,
     details: [...details, ...skippedKeyMessages.map((message) => ({ message }))],

@@ -2,20 +2,17 @@
 // over a host of another cluster. Shows one prompt at a time, even when several hosts join at once. An unlocked key is
 // reused for the other hosts.
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import type { JoinRequest } from "../../contract/nodes.ts";
 import type { LockedKey } from "../../ssh/config/resolve.ts";
+import type { AskPassphrase } from "../../ssh/keys/keyring.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import type { JoinProgressPrinter } from "./join-progress.ts";
 
-const MAX_PASSPHRASE_ATTEMPTS = 3;
-
 export class JoinPrompts {
   readonly #context: CliContext;
   readonly #printer: JoinProgressPrinter;
-  /** Decrypted private keys by path. The value is undefined if the user gave no valid passphrase. */
-  readonly #unlockedKeys = new Map<string, string | undefined>();
   readonly #queue = new SerialQueue();
 
   constructor(context: CliContext, printer: JoinProgressPrinter) {
@@ -39,7 +36,7 @@ export class JoinPrompts {
     if (kinds.has("sudo_password_needed") || kinds.has("sudo_password_wrong"))
       return await this.runExclusive(() => this.#askSudoPassword(request, kinds.has("sudo_password_wrong")));
     if ((kinds.has("no_ssh_key") || kinds.has("ssh_keys_refused")) && lockedKeys.length > 0)
-      return await this.runExclusive(() => this.#addUnlockedKeys(request, lockedKeys));
+      return await this.#addUnlockedKeys(request, lockedKeys);
     return undefined;
   }
 
@@ -62,28 +59,20 @@ export class JoinPrompts {
 
   /** Adds the keys that the user unlocks to the request. Returns undefined if no key was added. */
   async #addUnlockedKeys(request: JoinRequest, lockedKeys: readonly LockedKey[]): Promise<JoinRequest | undefined> {
+    const { keyring } = (await import("../../ssh/user-logins.ts")).userLoginsOf(this.#context.env);
     const newKeys: string[] = [];
     for (const key of lockedKeys) {
-      if (!this.#unlockedKeys.has(key.path)) this.#unlockedKeys.set(key.path, await this.#unlockWithPrompt(key));
-      const privateKey = this.#unlockedKeys.get(key.path);
+      const privateKey = await keyring.unlock(key, this.askPassphrase);
       if (privateKey !== undefined && !request.identities.includes(privateKey)) newKeys.push(privateKey);
     }
     return newKeys.length === 0 ? undefined : { ...request, identities: [...newKeys, ...request.identities] };
   }
 
-  async #unlockWithPrompt({ path, text }: LockedKey): Promise<string | undefined> {
-    const { unlockKey } = await import("../../ssh/config/unlock.ts");
-    for (let attempt = 0; attempt < MAX_PASSPHRASE_ATTEMPTS; attempt++) {
-      const passphrase = await this.#context.prompt(`passphrase of ${path} (leave empty to skip this key): `, {
-        hidden: true,
-      });
-      if (passphrase === undefined || passphrase === "") return undefined;
-      try {
-        return unlockKey(path, text, passphrase);
-      } catch (error) {
-        printInfo(this.#context, reasonOf(error));
-      }
-    }
-    return undefined;
-  }
+  readonly askPassphrase: AskPassphrase = (question, complaint) =>
+    this.runExclusive(async () => {
+      if (!this.#context.canPrompt)
+        return await (await import("../../ssh/keys/keyring.ts")).askOnTerminal(question, complaint);
+      if (complaint !== undefined) printInfo(this.#context, complaint);
+      return await this.#context.prompt(question, { hidden: true });
+    });
 }

@@ -3,8 +3,10 @@
 // works, the keys are sent: after a question, or in a script after a warning.
 
 import type { JoinRequest } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { KeyOffer } from "../../ssh/authentication.ts";
+import { DavitError, kindOf } from "../../core/model/errors.ts";
+import type { UserRoute } from "../../ssh/config/resolve.ts";
+import { hostKeyLine } from "../../ssh/host-keys.ts";
+import type { KeyOffer } from "../../ssh/keys/offers.ts";
 import { isLoopback } from "../../ssh/target.ts";
 import { addressesOf } from "../connect.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
@@ -14,6 +16,8 @@ import type { JoinPrompts } from "./join-prompts.ts";
 const MAX_KEYS = 20;
 const SENDS_KEYS_WARNING =
   "warning: your private SSH keys are sent to the coordinator, because it has no other way to log in. It does not store them\nhint: name one key with --identity FILE. A later release may require that";
+
+type Send<Result> = (request: JoinRequest) => Promise<Result>;
 
 export class UserKeys {
   readonly #context: CliContext;
@@ -31,27 +35,52 @@ export class UserKeys {
     if (areNamed) this.#maySendKeys = Promise.resolve(true);
   }
 
-  /** Calls `send` with the request, in which the keys of this machine are replaced by what the coordinator can use. */
-  async use<Result>(request: JoinRequest, send: (request: JoinRequest) => Promise<Result>): Promise<Result> {
-    if (this.#context.isCoordinatorLocal()) return await send(request);
-    const { blobOf, collectOffers } = await import("../../ssh/authentication.ts");
-    const offers = (await collectOffers(request, request)).slice(0, MAX_KEYS);
-    for (const offer of offers) this.#offers.set(blobOf(offer.key), offer);
+  /**
+   * Calls `send` with the request, in which the keys of this machine are replaced by what the coordinator can use.
+   * `route` is the way from this machine to the same host.
+   */
+  async use<Result>(request: JoinRequest, send: Send<Result>, route: UserRoute = routeOf(request)): Promise<Result> {
+    if (this.#context.isCoordinatorLocal()) {
+      const identities = new Set([request, ...route.jumps].flatMap((hop) => hop.identities));
+      return await send({ ...request, identities: [...identities].slice(0, MAX_KEYS) });
+    }
+    const logins = (await import("../../ssh/user-logins.ts")).userLoginsOf(this.#context.env);
+    const { collectOffers, takeInTurns } = await import("../../ssh/keys/offers.ts");
+    const hops = [{ ...route.target, identities: request.identities }, ...route.jumps];
+    const offers = takeInTurns(await Promise.all(hops.map((hop) => logins.keyring.readyOffers(hop)))).slice(
+      0,
+      MAX_KEYS,
+    );
+    const isLoggedIn = logins.isConnected(route);
+    // This rejects with the reason why there is no key.
+    if (offers.length === 0 && !isLoggedIn) await collectOffers(request, request);
+    for (const offer of offers) this.#offers.set(hostKeyLine(offer.blob), offer);
     const agentSocket = await (this.#socketPath ??= this.#forwardSocket());
-    const identities = offers.map(({ key }) => `${key.type} ${blobOf(key)}`);
+    const identities = offers.map(({ blob }) => hostKeyLine(blob));
+    const canAuthorizeKey = (isLoggedIn || !this.#areNamed) && request.jump.length === 0 && !isLoopback(request.host);
     try {
       if (agentSocket !== undefined) return await send({ ...request, identities, identitiesOnly: true, agentSocket });
     } catch (error) {
-      // The primary finds no socket if only the standby's machine has one.
-      if (!(error instanceof DavitError) || error.kind !== "no_ssh_key") throw error;
+      // The primary finds no socket if only the standby's machine has one. A key may be valid only from this machine.
+      const isRefusedOnlyThere = kindOf(error) === "ssh_keys_refused" && isLoggedIn && canAuthorizeKey;
+      if (kindOf(error) !== "no_ssh_key" && !isRefusedOnlyThere) throw error;
     }
     try {
-      if (offers.length > 0 && !this.#areNamed && request.jump.length === 0 && !isLoopback(request.host))
-        return await (await import("../../ssh/temporary-key.ts")).withTemporaryKey(request, send);
+      if (canAuthorizeKey) {
+        // The coordinator may use another address than this machine.
+        const knownHosts = request.host === route.target.host ? request.knownHosts : undefined;
+        const options = { ...request, knownHosts, askPassphrase: this.#prompts.askPassphrase };
+        const connection = await logins.connect(route, options).catch(() => undefined);
+        return await (await import("../../ssh/temporary-key.ts")).withTemporaryKey(connection, request, send);
+      }
     } catch (error) {
-      if (!(error instanceof DavitError) || error.kind !== "ssh_keys_refused") throw error;
+      if (kindOf(error) !== "ssh_keys_refused") throw error;
     }
-    const hasKeyFile = offers.some(({ agent }) => agent === undefined);
+    return await this.#sendKeyFiles(request, send);
+  }
+
+  async #sendKeyFiles<Result>(request: JoinRequest, send: Send<Result>): Promise<Result> {
+    const hasKeyFile = request.identities.some((text) => /PRIVATE KEY|PuTTY/.test(text));
     if (!hasKeyFile || !(await (this.#maySendKeys ??= this.#askToSendKeys())))
       throw new DavitError(
         "ssh_failed",
@@ -76,7 +105,9 @@ export class UserKeys {
       addressesOf(cluster.current, env)
         .filter((address) => address.kind === "ssh")
         .map(async ({ target, sshFiles }) =>
-          forwardSigningSocket(await connectWithUserFiles(target, env, sshFiles), path, this.#offers),
+          forwardSigningSocket(await connectWithUserFiles(target, env, sshFiles), path, () => [
+            ...this.#offers.values(),
+          ]),
         ),
     );
     return results.some(({ status }) => status === "fulfilled") ? path : undefined;
@@ -91,4 +122,14 @@ export class UserKeys {
       "On this connection, the coordinator can log in to hosts only if it gets your private SSH keys. It does not store them. Send them?";
     return await this.#prompts.runExclusive(() => askYesNo(this.#context, question));
   }
+}
+
+function routeOf({ agentSocket, identitiesOnly = false, ...request }: JoinRequest): UserRoute {
+  const keys = {
+    identitiesOnly,
+    lockedKeys: [],
+    skippedKeyMessages: [],
+    ...(agentSocket !== undefined && { agentSocket }),
+  };
+  return { jumps: [], target: { ...request, ...keys } };
 }

@@ -100,7 +100,7 @@ const FIRST_LOGIN_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, maxMissed: 23 };
 /** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   const steps = createStepRunner(input.report, input.monotonicNowMs);
-  const connection = await connectStep(steps, input.request, input.handshakeLimits);
+  const connection = await connectStep(steps, input.request, () => connectAsUser(input.request, input.handshakeLimits));
   input.onHostKey?.(connection.hostKey);
   let uploadConnection: Connection | undefined;
   try {

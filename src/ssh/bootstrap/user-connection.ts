@@ -38,10 +38,10 @@ export function connectAsUser(
 export function connectStep(
   steps: StepRunner,
   access: UserSshLogin,
-  handshakeLimits: HandshakeLimits,
+  logIn: () => Promise<Connection>,
 ): Promise<Connection> {
   return steps.run("connect", `connect to ${formatTarget(access)}`, async () => {
-    const connection = await connectAsUser(access, handshakeLimits);
+    const connection = await logIn();
     return {
       value: connection,
       message: `connected; its host key is pinned: ${fingerprintOfKeyLine(connection.hostKey)}`,

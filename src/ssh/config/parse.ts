@@ -1,7 +1,6 @@
-// Parses an OpenSSH client configuration (ssh_config(5)) and resolves it for one host. Supports Host, Match, HostName,
-// HostKeyAlias, User, Port, IdentityFile, IdentitiesOnly, IdentityAgent, ProxyJump, UserKnownHostsFile,
-// GlobalKnownHostsFile and Include. As in ssh, the first value wins, except that IdentityFile values accumulate. If an
-// unsupported directive would affect the result, an error with its line number is thrown.
+// Parses an OpenSSH client configuration (ssh_config(5)) and resolves it for one host, for machines on which ssh cannot
+// be asked. As in ssh, the first value wins, except that key and certificate files accumulate. If an unsupported
+// directive would affect the result, an error with its line number is thrown.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
@@ -22,10 +21,12 @@ export type HostSettings = {
   readonly user?: string;
   readonly port?: number;
   readonly identityFiles: readonly string[];
+  readonly certificateFiles: readonly string[];
   readonly identitiesOnly: boolean;
   readonly identityAgent?: string;
   /** "none", or the list of jump hosts as written in the file. */
   readonly proxyJump?: string;
+  readonly proxyCommand?: string;
   readonly userKnownHostsFiles?: readonly string[];
   readonly globalKnownHostsFiles?: readonly string[];
 };
@@ -37,15 +38,19 @@ export function parseConfigLines(text: string, file: string): readonly ConfigLin
     if (line === "" || line.startsWith("#")) return [];
     const match = /^([A-Za-z0-9]+)(?:\s*=\s*|\s+)(.*)$/.exec(line);
     const keyword = (match?.[1] ?? line).toLowerCase();
-    return [{ keyword, values: splitValues(match?.[2] ?? ""), file, line: index + 1 }];
+    const rest = match?.[2] ?? "";
+    return [{ keyword, values: keyword === "proxycommand" ? [rest] : splitWords(rest), file, line: index + 1 }];
   });
 }
 
-function splitValues(text: string): readonly string[] {
-  const words = text.match(/"[^"]*"|\S+/g) ?? [];
+/** Splits as OpenSSH does. A backslash protects only a quote, a backslash, or a space outside of quotes. */
+function splitWords(text: string): readonly string[] {
+  const words = text.match(/(?:\\["'\\ ]|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^ \t])+/g) ?? [];
   const commentIndex = words.findIndex((word) => word.startsWith("#"));
   return (commentIndex === -1 ? words : words.slice(0, commentIndex)).map((word) =>
-    word.startsWith('"') ? word.slice(1, -1) : word,
+    word.replaceAll(/\\["'\\ ]|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g, (part) =>
+      part.startsWith("\\") ? part.slice(1) : part.slice(1, -1).replaceAll(/\\(["'\\])/g, "$1"),
+    ),
   );
 }
 
@@ -85,7 +90,6 @@ class SettingsCollector {
   readonly #connection: ConnectionParams;
   readonly #readInclude: IncludeReader;
   readonly #values = new Map<string, readonly string[]>();
-  readonly #identityFiles: string[] = [];
   /** The name that Host patterns are matched against: the name as typed, or the resolved HostName in the final pass. */
   #hostToMatch: string;
   #isFinalPass = false;
@@ -157,23 +161,24 @@ class SettingsCollector {
         return configError(
           line,
           `Match ${criterion} is not supported`,
-          "use Host instead of Match, or name user, host and key in the davit command",
+          "make `ssh -G HOST` work, so that OpenSSH reads the file. Or name a file without this line, with --ssh-config FILE if the command has that flag",
         );
     }
   }
 
   #applyLine(line: ConfigLine, active: true | DavitError): void {
-    const [first] = line.values;
+    const { keyword, values } = line;
+    const [first] = values;
+    const isList = keyword === "identityfile" || keyword === "certificatefile";
     // As in ssh, only the first of ProxyCommand and ProxyJump applies, even if its value is `none`.
-    const keyword = line.keyword === "proxycommand" ? "proxyjump" : line.keyword;
-    if (keyword !== "identityfile" && (!SUPPORTED_KEYWORDS.has(keyword) || this.#values.has(keyword))) return;
+    const rivals = keyword.startsWith("proxy") ? ["proxycommand", "proxyjump"] : [keyword];
+    if (!isList && (!SUPPORTED_KEYWORDS.has(keyword) || rivals.some((rival) => this.#values.has(rival)))) return;
+    // A login may work without the certificate.
+    if (active !== true && keyword === "certificatefile") return;
     if (active !== true) throw active;
     if (first === undefined) throw configError(line, `${line.keyword} has no value`);
-    if (line.keyword === "proxycommand" && first.toLowerCase() !== "none")
-      throw configError(line, `ProxyCommand is not supported for ${this.#hostToMatch}`, "use ProxyJump");
     if (keyword === "port" && !/^\d{1,5}$/.test(first)) throw configError(line, `Port ${first} is not a port`);
-    if (keyword !== "identityfile") this.#values.set(keyword, line.values);
-    else if (!this.#identityFiles.includes(first)) this.#identityFiles.push(first);
+    this.#values.set(keyword, isList ? [...new Set([...(this.#values.get(keyword) ?? []), first])] : values);
   }
 
   #hostName(): string {
@@ -192,7 +197,8 @@ class SettingsCollector {
     const userKnownHostsFiles = this.#values.get("userknownhostsfile");
     const globalKnownHostsFiles = this.#values.get("globalknownhostsfile");
     return {
-      identityFiles: this.#identityFiles,
+      identityFiles: this.#values.get("identityfile") ?? [],
+      certificateFiles: this.#values.get("certificatefile") ?? [],
       identitiesOnly: firstValue("identitiesonly")?.toLowerCase() === "yes",
       ...(firstValue("hostname") === undefined ? {} : { hostName: this.#hostName() }),
       ...optionalField("hostKeyAlias", hostKeyAlias),
@@ -200,6 +206,7 @@ class SettingsCollector {
       ...(port === undefined ? {} : { port: Number(port) }),
       ...optionalField("identityAgent", identityAgent),
       ...optionalField("proxyJump", proxyJump),
+      ...optionalField("proxyCommand", firstValue("proxycommand")),
       ...optionalField("userKnownHostsFiles", userKnownHostsFiles),
       ...optionalField("globalKnownHostsFiles", globalKnownHostsFiles),
     };
@@ -223,6 +230,7 @@ const SUPPORTED_KEYWORDS = new Set([
   "identitiesonly",
   "identityagent",
   "proxyjump",
+  "proxycommand",
   "userknownhostsfile",
   "globalknownhostsfile",
 ]);
@@ -234,4 +242,8 @@ function configError(line: ConfigLine | undefined, message: string, hint?: strin
     `cannot read the SSH configuration: ${location}${message}`,
     optionalField("hint", hint),
   );
+}
+
+export function isNone(value: string | undefined): boolean {
+  return value?.toLowerCase() === "none";
 }

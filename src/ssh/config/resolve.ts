@@ -2,33 +2,36 @@
 // known_hosts lines needed to connect. Reads the user's SSH files. Does not import ssh2, so that the CLI starts
 // quickly.
 
-import { existsSync, globSync, readFileSync } from "node:fs";
-import { homedir, userInfo } from "node:os";
+import { existsSync, globSync } from "node:fs";
+import { homedir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
 import type { SshAddress } from "../../core/model/records.ts";
 import type { SshTarget } from "../target.ts";
+import { readOrThrow } from "../local-file.ts";
+import { type KeyFiles, readKeys } from "./key-files.ts";
+import { askOpenSsh, SYSTEM_CONFIG } from "./openssh.ts";
 import { aliasLinesFor, knownHostLinesFor } from "./known-hosts.ts";
-import { type ConfigLine, type HostSettings, parseConfigLines, settingsFor } from "./parse.ts";
-import { expandPath, type PathContext, tokensOf } from "./tokens.ts";
+import { type ConfigLine, type HostSettings, isNone, parseConfigLines, settingsFor } from "./parse.ts";
+import { expandPath, isPlainName, localUserName, type PathContext, tokensOf } from "./tokens.ts";
 
-export type ResolvedTarget = {
-  readonly user: string;
-  readonly host: string;
-  readonly port: number;
-  readonly identities: readonly string[];
-  readonly agentSocket?: string;
-  readonly identitiesOnly: boolean;
-  readonly jump: readonly SshTarget[];
-  readonly knownHosts: readonly string[];
-  /** One message for each key file that was found but cannot be used. They are shown if the login fails. */
-  readonly skippedKeyMessages: readonly string[];
-  /** Key files that are protected by a passphrase. Once unlocked, they can be added to `identities`. */
-  readonly lockedKeys: readonly LockedKey[];
-};
+export type { LockedKey } from "./key-files.ts";
 
-export type LockedKey = { readonly path: string; readonly text: string };
+type HostLogin = SshTarget &
+  KeyFiles & {
+    readonly agentSocket?: string;
+    readonly identitiesOnly: boolean;
+    readonly knownHosts: readonly string[];
+  };
+
+/** The login as the coordinator takes it: one set of keys for all hops. */
+export type ResolvedTarget = HostLogin & { readonly jump: readonly SshTarget[] };
+
+export type UserHop = HostLogin & { readonly proxyCommand?: string };
+
+/** The way from this machine to a host. Each hop has its own keys and agent. */
+export type UserRoute = { readonly jumps: readonly UserHop[]; readonly target: UserHop };
 
 /** The values of --identity and --ssh-config. */
 export type SshFiles = {
@@ -43,9 +46,9 @@ export type ResolveOptions = SshFiles & {
   readonly home?: string;
 };
 
-/** ssh's default key files, in the order in which ssh tries them. */
-const DEFAULT_KEYS = ["id_rsa", "id_ecdsa", "id_ecdsa_sk", "id_ed25519", "id_ed25519_sk"];
 const MAX_HOPS = 8;
+const PROXY_COMMAND_NOTE =
+  "your ProxyCommand runs only on this machine: give the host an address that the coordinator reaches, or use ProxyJump";
 
 /** Parses "[user@]host[:port]". An IPv6 address with a port is written as "[::1]:22". Throws `invalid_input`. */
 export function parseTarget(text: string): {
@@ -84,19 +87,45 @@ type ParsedTarget = ReturnType<typeof parseTarget>;
 
 /** Resolves one target. Throws `invalid_input` or `not_supported`. */
 export function resolveTarget(text: string, options: ResolveOptions): ResolvedTarget {
-  const { resolvedHost, jumpHosts } = resolveHops(text, options);
-  const keys = readKeys(options.identityFiles, resolvedHost);
-  const agentSocket = agentSocketOf(resolvedHost);
+  const { jumps, target } = resolveRoute(text, options);
+  const { proxyCommand: _onlyOnThisMachine, ...login } = target;
+  const hops = [...jumps, target];
   return {
-    ...resolvedHost.target,
-    identities: keys.texts,
-    identitiesOnly: resolvedHost.settings.identitiesOnly || options.identityFiles !== undefined,
-    jump: jumpHosts.map(({ target }) => target),
-    knownHosts: [...new Set([...jumpHosts, resolvedHost].flatMap(knownHostsOf))],
-    skippedKeyMessages: keys.skipMessages,
-    lockedKeys: keys.locked,
-    ...optionalField("agentSocket", agentSocket),
+    ...login,
+    jump: jumps.map(({ user, host, port }) => ({ user, host, port })),
+    knownHosts: [...new Set(hops.flatMap((hop) => hop.knownHosts))],
+    skippedKeyMessages: [
+      ...new Set(hops.flatMap((hop) => hop.skippedKeyMessages)),
+      ...(hops[0]?.proxyCommand === undefined ? [] : [PROXY_COMMAND_NOTE]),
+    ],
+    lockedKeys: [...new Map(hops.flatMap((hop) => hop.lockedKeys).map((key) => [key.path, key])).values()],
   };
+}
+
+/** Throws like `resolveTarget`. */
+export function resolveRoute(text: string, options: ResolveOptions): UserRoute {
+  const { resolvedHost, jumpHosts } = resolveHops(text, options);
+  const toHop = (host: ResolvedHost): UserHop => ({
+    ...host.target,
+    ...readKeys(options.identityFiles, host.settings, host.pathContext),
+    identitiesOnly: host.settings.identitiesOnly || options.identityFiles !== undefined,
+    knownHosts: knownHostsOf(host),
+    ...optionalField("agentSocket", agentSocketOf(host)),
+    ...optionalField("proxyCommand", proxyCommandOf(host)),
+  });
+  return { jumps: jumpHosts.map(toHop), target: toHop(resolvedHost) };
+}
+
+/** A target can come from a project's file, so its names must mean nothing to the shell. */
+function proxyCommandOf({ settings: { proxyCommand }, pathContext: { tokens } }: ResolvedHost): string | undefined {
+  if (isNone(proxyCommand)) return undefined;
+  return proxyCommand?.replaceAll(/%([%hknpr])/g, (_token, letter: string) => {
+    const value = tokens[letter] ?? "";
+    if (isPlainName(value)) return value;
+    throw new DavitError("invalid_input", `cannot pass ${JSON.stringify(value)} to a ProxyCommand`, {
+      hint: "use a name without special characters",
+    });
+  });
 }
 
 export function resolveOptionsOf(environment: ResolveOptions["environment"], files: SshFiles = {}): ResolveOptions {
@@ -124,15 +153,14 @@ function resolveHops(
   text: string,
   options: ResolveOptions,
 ): { readonly resolvedHost: ResolvedHost; readonly jumpHosts: readonly ResolvedHost[] } {
-  const home = options.home ?? homedir();
-  const resolver = new HostResolver(readConfig(options, home), options.environment, home);
+  const resolver = new HostResolver(options);
   const resolvedHost = resolver.resolveHost(parseTarget(text));
   return { resolvedHost, jumpHosts: resolver.resolveJumpHosts(resolvedHost, 0) };
 }
 
 function readConfig(options: ResolveOptions, home: string): readonly ConfigLine[] {
   if (options.configFile !== undefined) return parseConfigLines(readOrThrow(options.configFile), options.configFile);
-  return [join(home, ".ssh/config"), "/etc/ssh/ssh_config"].flatMap((file) =>
+  return [join(home, ".ssh/config"), SYSTEM_CONFIG].flatMap((file) =>
     existsSync(file) ? prependWildcardHost(parseConfigLines(readOrThrow(file), file), file) : [],
   );
 }
@@ -142,34 +170,25 @@ function prependWildcardHost(lines: readonly ConfigLine[], file: string): readon
   return [{ keyword: "host", values: ["*"], file, line: 0 }, ...lines];
 }
 
-function readOrThrow(file: string): string {
-  try {
-    return readFileSync(file, "utf8");
-  } catch (cause) {
-    throw new DavitError("invalid_input", `cannot read ${file}`, { cause });
-  }
-}
-
 class HostResolver {
-  readonly #lines: readonly ConfigLine[];
+  readonly #options: ResolveOptions;
   readonly #environment: ResolveOptions["environment"];
   readonly #home: string;
 
-  constructor(lines: readonly ConfigLine[], environment: ResolveOptions["environment"], home: string) {
-    this.#lines = lines;
-    this.#environment = environment;
-    this.#home = home;
+  constructor(options: ResolveOptions) {
+    this.#options = options;
+    this.#environment = options.environment;
+    this.#home = options.home ?? homedir();
   }
 
   resolveHost(parsed: ParsedTarget): ResolvedHost {
-    const localUser = userInfo().username;
-    const matchCriteria = { host: parsed.host, localUser, ...optionalField("user", parsed.user) };
-    const settings = settingsFor(matchCriteria, this.#lines, (pattern, includingFile) =>
-      this.#readIncludes(pattern, includingFile),
-    );
+    const localUser = localUserName();
+    const settings = this.#settingsOf(parsed, localUser);
+    // ssh prints names in lower case, but a node's address is stored as it was typed.
+    const hostName = settings.hostName === parsed.host.toLowerCase() ? undefined : settings.hostName;
     const target = {
       user: parsed.user ?? settings.user ?? localUser,
-      host: settings.hostName ?? parsed.host,
+      host: hostName ?? parsed.host,
       port: parsed.port ?? settings.port ?? 22,
     };
     const proxyJump = isNone(settings.proxyJump) ? "" : (settings.proxyJump ?? "");
@@ -194,6 +213,31 @@ class HostResolver {
     });
   }
 
+  /** Asks OpenSSH. If that is missing or fails, davit reads the files itself. */
+  #settingsOf(parsed: ParsedTarget, localUser: string): HostSettings {
+    const read = (lines: readonly ConfigLine[]): HostSettings =>
+      settingsFor({ ...parsed, localUser }, lines, (pattern, file) => this.#readIncludes(pattern, file));
+    const lines = readConfig(this.#options, this.#home);
+    if (lines.some((line) => this.#includesNeighbour(line))) return read(lines);
+    try {
+      return read(askOpenSsh(parsed, { ...this.#options, home: this.#home }));
+    } catch (sshFailure) {
+      try {
+        return read(lines);
+      } catch (cause) {
+        if (!(cause instanceof DavitError)) throw cause;
+        const details = [{ message: reasonOf(sshFailure) }];
+        throw new DavitError(cause.code, cause.message, { details, cause, ...optionalField("hint", cause.hint) });
+      }
+    }
+  }
+
+  /** A file of --ssh-config outside of the home folder may include one beside it. ssh would look only in ~/.ssh. */
+  #includesNeighbour({ keyword, values, file }: ConfigLine): boolean {
+    if (keyword !== "include" || file !== this.#options.configFile || file.startsWith(this.#home)) return false;
+    return values.some((pattern) => !/^[/~]/.test(pattern) && this.#readIncludes(pattern, file).length > 0);
+  }
+
   #readIncludes(pattern: string, includingFile: string): readonly (readonly ConfigLine[])[] {
     const home = this.#home;
     const base = includingFile.startsWith("/etc/ssh/")
@@ -206,68 +250,6 @@ class HostResolver {
     const files = globSync(isAbsolute(path) ? path : join(base, path)).toSorted();
     return files.map((file) => parseConfigLines(readOrThrow(file), file));
   }
-}
-
-function isNone(value: string | undefined): boolean {
-  return value?.toLowerCase() === "none";
-}
-
-type KeyFiles = {
-  readonly texts: readonly string[];
-  readonly skipMessages: readonly string[];
-  readonly locked: readonly LockedKey[];
-};
-
-function readKeys(explicitFiles: readonly string[] | undefined, { settings, pathContext }: ResolvedHost): KeyFiles {
-  const texts: string[] = [];
-  const skipMessages: string[] = [];
-  const locked: LockedKey[] = [];
-  const configuredFiles = settings.identityFiles.filter((file) => !isNone(file));
-  const files =
-    explicitFiles ??
-    (settings.identityFiles.length > 0 ? configuredFiles : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`));
-  for (const file of files) {
-    const path = expandPath(file, pathContext);
-    if (path === undefined) continue;
-    if (!existsSync(path) && !existsSync(`${path}.pub`)) {
-      if (explicitFiles !== undefined)
-        throw new DavitError("invalid_input", `cannot read the SSH key ${path}: there is no such file`);
-      continue;
-    }
-    const text = existsSync(path) ? readOrThrow(path) : "";
-    const publicText = existsSync(`${path}.pub`) ? readOrThrow(`${path}.pub`) : "";
-    if (isSecurityKey(text) || isSecurityKey(publicText)) {
-      skipMessages.push(`${path} needs a security key (FIDO), which davit does not support: name another key`);
-      continue;
-    }
-    if (text !== "" && !isEncrypted(text)) texts.push(text);
-    else if (publicText !== "") texts.push(publicText);
-    if (!isEncrypted(text)) continue;
-    skipMessages.push(`${path} has a passphrase: load it into ssh-agent (ssh-add ${path})`);
-    locked.push({ path, text });
-  }
-  return { texts, skipMessages, locked };
-}
-
-/** Detects a FIDO security key by its `sk-` key type, which appears in both the public and the private key file. */
-function isSecurityKey(text: string): boolean {
-  return /^\s*sk-/.test(text) || /sk-[\w-]+@openssh\.com/.test(decodeOpenSshKey(text)?.toString("latin1") ?? "");
-}
-
-/**
- * Whether a private key is encrypted. An encrypted PEM key has an ENCRYPTED header. A key in the OpenSSH format names
- * its cipher at the start (see PROTOCOL.key in the OpenSSH sources).
- */
-export function isEncrypted(text: string): boolean {
-  if (text.includes("ENCRYPTED")) return true;
-  const bytes = decodeOpenSshKey(text);
-  const cipherOffset = "openssh-key-v1\0".length + 4;
-  return bytes !== undefined && bytes.subarray(cipherOffset, cipherOffset + 4).toString("latin1") !== "none";
-}
-
-function decodeOpenSshKey(text: string): Buffer | undefined {
-  const body = /-----BEGIN OPENSSH PRIVATE KEY-----([A-Za-z0-9+/=\s]+)-----END/.exec(text)?.[1];
-  return body === undefined ? undefined : Buffer.from(body, "base64");
 }
 
 function agentSocketOf({ settings, pathContext }: ResolvedHost): string | undefined {

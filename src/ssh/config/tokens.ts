@@ -1,6 +1,7 @@
 // Expands `~`, tokens such as `%h`, and `${NAME}` in the paths of an OpenSSH client configuration. See ssh_config(5),
 // "TOKENS" and "ENVIRONMENT VARIABLES".
 
+import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { hostname, userInfo } from "node:os";
 import type { SshTarget } from "../target.ts";
@@ -12,6 +13,12 @@ export type PathContext = {
   readonly tokens: Readonly<Record<string, string>>;
 };
 
+/** Returns the name of this process's account, as ssh does. Bun's `userInfo` reads only $USER. */
+export function localUserName(): string {
+  const { status, stdout } = spawnSync("id", ["-un"], { encoding: "utf8" });
+  return status === 0 ? stdout.trim() : userInfo().username;
+}
+
 /**
  * Returns the token values for one host. `originalHost` is the name as the user typed it. `proxyJump` is its ProxyJump
  * value, or empty.
@@ -22,7 +29,7 @@ export function tokensOf(
   hostKeyAlias: string | undefined,
   proxyJump: string,
 ): Readonly<Record<string, string>> {
-  const { username, uid } = userInfo();
+  const { uid } = userInfo();
   const localHostName = hostname();
   return {
     "%": "%",
@@ -36,7 +43,7 @@ export function tokensOf(
     n: originalHost,
     p: String(port),
     r: user,
-    u: username,
+    u: localUserName(),
   };
 }
 
@@ -52,4 +59,9 @@ export function expandPath(path: string, { home, environment, tokens }: PathCont
       return value ?? "";
     });
   return areVariablesSet ? expanded : undefined;
+}
+
+/** Whether the name of a host or user can stand in a shell's command without quotes. */
+export function isPlainName(name: string): boolean {
+  return /^(?!-)[\p{L}\w.:@%+=,/-]*$/u.test(name);
 }

@@ -1,4 +1,4 @@
-// Tests `davit init` with one and two hosts: a key file, a jump host, a sudo password, and hosts that have another
+// Tests `davit init` with one and two hosts: a key for each, a jump host, a sudo password, and hosts that have another
 // cluster or version. Each test builds on the previous one.
 
 import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -24,15 +24,19 @@ beforeAll(async () => {
   await lab.registryUp();
   copyFileSync(BINARY, join(bin, "davit"));
   laptop = await openLaptop(lab, join(bin, "davit"));
+  const secondKey = join(laptop.home, "second");
+  await runOrThrow(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", secondKey]);
+  await lab.on("n2", `echo '${readFileSync(`${secondKey}.pub`, "utf8")}' >/home/admin/.ssh/authorized_keys`);
   const config = [
     "User admin",
-    `IdentityFile ${lab.identityPath}`,
     "Host one",
     `HostName ${lab.ip("n1")}`,
     "HostKeyAlias first",
+    `IdentityFile ${lab.identityPath}`,
     "Host two",
     `HostName ${lab.ip("n2")}`,
     "ProxyJump one",
+    `IdentityFile ${secondKey}`,
   ];
   writeFileSync(join(laptop.home, "ssh-config"), config.join("\n"));
 });
