@@ -3,7 +3,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { ingressLineOf } from "../../src/core/problems/traefik-routes.ts";
+import { serviceWarnings } from "../../src/core/commands/stacks/deploy-warnings.ts";
+import { ingressLineOf } from "../../src/core/facts/traefik-routes.ts";
+import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
+import { web } from "../compose/harness.ts";
+import { WorldModel } from "../fakes/world-model.ts";
 
 test("routers for HTTP and HTTPS become one route, and what has no translation is named", () => {
   const line = ingressLineOf({
@@ -32,4 +36,24 @@ test("any list of hosts becomes YAML with a route for each, to the port of the r
     });
   });
   fc.assert(property, { seed: 1 });
+});
+
+const LABELS =
+  'labels: ["traefik.http.routers.a.rule=Host(`a.test`)", traefik.http.services.a.loadbalancer.server.port=81]';
+
+function withImage(image: string): ServiceSpec {
+  const { template, ...spec } = web("init: true");
+  return { ...spec, template: { ...template, container: { ...template.container, image } } };
+}
+
+test.each([LABELS, `deploy: { ${LABELS} }`])("a deployment shows the routes while no Traefik reads %s", (keys) => {
+  const model = new WorldModel();
+  const warningsOf = (...services: readonly ServiceSpec[]): string => serviceWarnings(model.state, services).join();
+  const line = "x-davit: {ingress: [{host: a.test, port: 81, tls: off}]}";
+  expect(warningsOf(web(keys), withImage("traefik/whoami"))).toContain(line);
+  expect(warningsOf({ ...web(line), ...web(keys) })).not.toContain("Traefik");
+  expect(warningsOf(web(keys.replace("[", "[traefik.enable=false, ")))).not.toContain("Traefik");
+  expect(warningsOf(web(keys), withImage("traefik:v3"))).not.toContain("Traefik");
+  model.deploy("proxy", { kind: "replicated", replicas: 1 }, withImage("traefik:v3").template);
+  expect(warningsOf(web(keys))).not.toContain("Traefik");
 });

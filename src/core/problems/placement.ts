@@ -16,7 +16,7 @@ import type { State, World } from "../model/world.ts";
 import { findUnmetConstraint } from "../facts/node-constraints.ts";
 import { singleNodeServices } from "../place/rebalance.ts";
 import { createProblem, subjectOf } from "./problem.ts";
-import { ingressLineOf } from "./traefik-routes.ts";
+import { ingressLineOf } from "../facts/traefik-routes.ts";
 
 export function placementProblems(world: World, nowMs: number): readonly ClusterProblem[] {
   if (world.state.node.size < 2) return [];

@@ -16,6 +16,7 @@ import { matchesStack } from "../../model/stack-name.ts";
 import type { State } from "../../model/world.ts";
 import { nameWarnings } from "../checks/name-warnings.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
+import { traefikWarnings } from "../checks/traefik-warnings.ts";
 import { portAddressWarnings } from "../published-ports.ts";
 import type { CommandContext } from "../command.ts";
 import { isActiveToken } from "../tokens.ts";
@@ -61,6 +62,7 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
       service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],
     ),
     ...services.flatMap((service) => tasksWithoutLeaseWarning(state, service) ?? []),
+    ...traefikWarnings(state, services),
     ...olderIngressWarnings(state, services),
   ];
 }

@@ -1,5 +1,5 @@
-// Translates Traefik's container labels into a line of `x-davit.ingress`, for the remedy of a Traefik that cannot see a
-// service. What has no translation is named, because a route without its middleware may lack its password. Pure.
+// Translates Traefik's container labels into a line of `x-davit.ingress`, for a service that no Traefik
+// sees. What has no translation is named, because a route without its middleware may lack its password. Pure.
 
 import type { Labels } from "../model/service-spec.ts";
 
