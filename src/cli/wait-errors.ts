@@ -73,7 +73,7 @@ export function checkRoutesServed(progress: readonly ProgressView[]): void {
     "rollout_failed",
     `the stack is deployed, but no node serves the routes of ${names.join(", ")}`,
     {
-      hint: "davit status says why, such as another program on port 80. The routes work as soon as the cause is gone",
+      hint: "davit status says why, such as another program on port 80, unless all nodes have the label davit.ingress=off. The routes work as soon as the cause is gone",
     },
   );
 }

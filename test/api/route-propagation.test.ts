@@ -71,6 +71,20 @@ test.each([PORT_TAKEN, { servicesWithRejectedRoutes: ["web"] }])(
   },
 );
 
+test("a node that is kept out of the ingress is not named, and does not count as serving", () => {
+  const model = cluster();
+  const keepOut = (id: string): unknown =>
+    model.state.node.set(id, {
+      ...(model.state.node.get(id) ?? expect.fail("no node")),
+      labels: { "davit.ingress": "off" },
+    });
+  keepOut("n2");
+  expect(viewAfter(0, [{}, {}], model)).toMatchObject({ done: true, message: "every task is healthy" });
+  expect(viewAfter(15_000, [PORT_TAKEN, {}], model).isUnserved).toBe(true);
+  keepOut("n1");
+  expect(viewAfter(15_000, [{}, {}], model).isUnserved).toBe(true);
+});
+
 test("a service without a route does not depend on the ingress", () => {
   const view = viewAfter(0, [PORT_TAKEN, PORT_TAKEN], cluster([]));
   expect(view).toMatchObject({ done: true, message: "every task is healthy" });

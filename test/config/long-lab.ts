@@ -16,6 +16,7 @@ const WAITING_FILES = [
   "node-data",
   "packages",
   "placement",
+  "port-80-taken",
   "replica-volumes",
   "site-outage",
   "ssh-join",

@@ -24,6 +24,19 @@ describe("parsing host facts", () => {
 });
 
 describe("preflight checks", () => {
+  test("the programs on ports 80 and 443 are named, and do not prevent the join", () => {
+    const sockets = [
+      'LISTEN 0 511 0.0.0.0:80 0.0.0.0:* users:(("nginx",pid=8,fd=5),("nginx",pid=7,fd=5))',
+      'LISTEN 0 511 [::]:80 [::]:* users:(("nginx",pid=7,fd=6))',
+      'LISTEN 0 4096 127.0.0.1:443 0.0.0.0:* users:(("docker-proxy",pid=9,fd=4))',
+    ];
+    const message =
+      "nginx has port 80 and a container (see docker ps) has port 443, so this host will serve no HTTP routes";
+    expect(checkPreflight(factsOf({ "web-servers": sockets.join("\n") }), context)).toMatchObject([
+      { where: "ingress", isBlocking: false, message },
+    ]);
+  });
+
   test("a healthy Debian 12 host passes preflight without findings", () => {
     expect(checkPreflight(factsOf(), context)).toEqual([]);
   });

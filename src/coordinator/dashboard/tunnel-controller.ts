@@ -2,6 +2,7 @@
 // to the node's agent, and the tunnel carries the requests to the coordinator over SSH. So the coordinator needs no
 // open port, and need not be a node.
 
+import { INGRESS_LABEL, ingressChoiceOf } from "../../core/model/ingress-label.ts";
 import type { DashboardView } from "../../contract/dashboard.ts";
 import { mainSiteNodes } from "../../core/facts/sites.ts";
 import { dashboardOf } from "../../core/model/dashboard.ts";
@@ -36,6 +37,8 @@ export class DashboardTunnelController extends Controller {
   }
 
   statusOf(id: NodeId): DashboardNodeStatus {
+    if (ingressChoiceOf(this.context.queue.state.node.get(id)) === "off")
+      return { state: "unavailable", reason: `it has the label ${INGRESS_LABEL}=off` };
     if (!this.#isReady(id)) return { state: "unavailable", reason: "the node is not connected" };
     const host = this.#hostToServe();
     if (host === undefined) return { state: "pending", reason: "there is no certificate yet" };
@@ -75,7 +78,7 @@ export class DashboardTunnelController extends Controller {
 
   #isReady(id: NodeId): boolean {
     const { state, presence } = this.context.worldOf(this.context.queue.state);
-    return state.node.has(id) && presence.get(id) === "ready";
+    return state.node.has(id) && presence.get(id) === "ready" && ingressChoiceOf(state.node.get(id)) !== "off";
   }
 
   async #open(node: Node, host: string, connect: () => TunnelSocket): Promise<Retry | undefined> {

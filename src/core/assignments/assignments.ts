@@ -1,6 +1,7 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
+import { ingressChoiceOf } from "../model/ingress-label.ts";
 import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-volumes.ts";
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { lastingHostnameOf } from "../facts/hostnames.ts";
@@ -45,6 +46,7 @@ export function taskSectionKey(taskId: string): string {
 export function nodeAssignment(state: State, node: Node): NodeAssignment {
   const cluster = findCluster(state);
   invariant(cluster !== undefined, "a node exists, but the cluster record is missing");
+  const ingress = ingressChoiceOf(node);
   return {
     kind: "node",
     nodeId: node.id,
@@ -53,6 +55,7 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
     addressPool: cluster.addressPool,
     leaseMs: leaseMsOf(node),
     ...(cluster.logRetention === undefined ? {} : { logRetention: cluster.logRetention }),
+    ...(ingress && { ingress }),
   };
 }
 

@@ -1,6 +1,7 @@
 // Tells how far the routes of a service have come on the nodes, so that a waiting command knows whether to wait longer.
 // Lost nodes, offline edge nodes, and the edge nodes of other sites do not count. Pure.
 
+import { ingressChoiceOf } from "../model/ingress-label.ts";
 import type { Node, Service } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { currentVersion } from "./current-version.ts";
@@ -36,7 +37,15 @@ export function routeDelivery(world: World, service: Service, generation: number
     return isRefusing && hasHttpRoutes(world, service) ? "refusing" : "applied";
   };
   // No node has applied an infinite generation, so these are all nodes that count.
-  return nodesWithOutdatedRoutes(world, Infinity, tasks).map((node) => ({ name: node.name, state: stateOf(node) }));
+  const nodes = nodesWithOutdatedRoutes(world, Infinity, tasks);
+  const isOut = (node: Node): boolean => ingressChoiceOf(node) === "off" && hasHttpRoutes(world, service);
+  const areAllOut = nodes.every(isOut);
+  return nodes.flatMap((node): readonly NodeDelivery[] => {
+    const state = stateOf(node);
+    if (state !== "applied" || !isOut(node)) return [{ name: node.name, state }];
+    // A node that its owner keeps out of the ingress is worth a word only if no other is left.
+    return areAllOut ? [{ name: node.name, state: "refusing" }] : [];
+  });
 }
 
 /**

@@ -1,6 +1,7 @@
 // Defines assignments: the document that lists the tasks that a node must run. It consists of sections with a content
 // hash each, so that only changed sections are sent. The agent stores it on disk before acting on it. Pure.
 
+import type { IngressChoice } from "./ingress-label.ts";
 import type { Lineage } from "./data-history.ts";
 import type { DocumentVersion } from "./document-version.ts";
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
@@ -164,6 +165,8 @@ export type NodeAssignment = {
   readonly leaseMs: number;
   /** Absent if the cluster uses the default. */
   readonly logRetention?: LogRetention;
+  /** Agents before 0.5.0 ignore it. */
+  readonly ingress?: IngressChoice;
 };
 
 /** Registry logins. One section, with the key "logins". The agent keeps it in memory and on tmpfs, never on disk. */

@@ -2,6 +2,7 @@
 // conditions. The exception is `mesh` (the network between nodes), which the coordinator derives from the reports of
 // all agents. Each condition has a reason, a remedy, a metric, and events for its start and end. Pure.
 
+import { describeIngressChoices } from "./ingress-label.ts";
 import { NODE_CONDITIONS } from "../../contract/constants.ts";
 import type { WallMs } from "./ids.ts";
 
@@ -40,8 +41,7 @@ export const CONDITION_TEXTS = {
   ingress: {
     label: "ingress down",
     effect: LOWEST_PRIORITY_EFFECT,
-    remedy:
-      "if the reason names a repair, do that. Otherwise keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
+    remedy: `if the reason names a repair, do that. If it names a program: ${describeIngressChoices("NODE")}. 'journalctl -u davit-ingress' on its host shows other causes`,
     recoveryMessage: "its ingress works again",
   },
 } as const;

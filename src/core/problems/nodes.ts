@@ -190,12 +190,12 @@ function engineProblem(node: NodeView): ProblemDetails | undefined {
   };
 }
 
-function conditionProblems({ conditions = [] }: NodeView): readonly ProblemDetails[] {
+function conditionProblems({ name: nodeName, conditions = [] }: NodeView): readonly ProblemDetails[] {
   return conditions.flatMap((condition) => {
     const { name, reason, isReadOnly } = condition;
     if (name === "engine") return [];
     const { effect, remedy } = conditionTexts(name, condition);
-    const remedySentence = `${remedy.charAt(0).toUpperCase()}${remedy.slice(1)}.`;
+    const remedySentence = `${remedy.charAt(0).toUpperCase()}${remedy.slice(1).replaceAll("NODE", nodeName)}.`;
     const { summary, ...problem } = PROBLEM_BY_CONDITION[name];
     return [
       {

@@ -1,6 +1,7 @@
 // Checks the information gathered from a host for problems that prevent the host from joining the cluster. Gives a hint
 // for each problem. All problems are reported together, so that the user can fix them in one pass. Has no side effects.
 
+import { describeIngressChoices } from "../../core/model/ingress-label.ts";
 import { SSH_USER } from "../paths.ts";
 import { architectureOf } from "./architecture.ts";
 import { minimumApiVersion, planEngine } from "./engine-plan.ts";
@@ -46,6 +47,7 @@ const CHECKS: readonly Check[] = [
   checkMemory,
   checkClock,
   checkNetwork,
+  checkIngressPorts,
   checkMembership,
   checkEngine,
   checkPackageManager,
@@ -98,6 +100,17 @@ function checkProcessor({ cpuFlags }: HostFacts): readonly Finding[] {
     "the processor has no SSE4.2, which davit needs",
     "in a virtual machine, change the CPU type from 'kvm64' or 'qemu64' to 'host' or 'x86-64-v2', then start the machine again",
   );
+}
+
+function checkIngressPorts({ webServers, davitInstallation }: HostFacts): readonly Finding[] {
+  const uses = webServers
+    .filter(({ program }) => program !== "haproxy" || davitInstallation.nodeFileText === "")
+    .map(
+      ({ port, program }) => `${program === "docker-proxy" ? "a container (see docker ps)" : program} has port ${port}`,
+    );
+  if (uses.length === 0) return [];
+  const message = `${[...new Set(uses)].join(" and ")}, so this host will serve no HTTP routes`;
+  return warning("ingress", message, describeIngressChoices("NODE"));
 }
 
 function checkSelinux({ isSelinuxEnforcing }: HostFacts): readonly Finding[] {

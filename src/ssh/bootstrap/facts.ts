@@ -37,6 +37,8 @@ export type HostFacts = {
   readonly memoryBytes: number;
   /** Listening ports such as "tcp/22", sorted. Ports bound only to loopback are omitted. */
   readonly listeningPorts: readonly string[];
+  /** The programs on TCP ports 80 and 443, at any address. */
+  readonly webServers: readonly { readonly port: string; readonly program: string }[];
   /** The host's IPv4 addresses and routes, each with its network interface. */
   readonly networks: readonly { readonly interfaceName: string; readonly cidr: string }[];
   /** The source address of the host's default route. Empty if it has none. */
@@ -124,6 +126,7 @@ export function parseFacts(output: string): HostFacts {
           ?.split(/\s+/)[1] ?? 0,
       ) * 1024,
     listeningPorts: parseListening(lines("listening")),
+    webServers: lines("web-servers").map(parseWebServer),
     networks: [...lines("addresses"), ...lines("routes")].map(parseNetwork),
     ipv6Networks: lines("ipv6-addresses").map(parseNetwork),
     defaultRouteAddress: text("own-address"),
@@ -245,4 +248,9 @@ function parseSshd(lines: readonly string[]): HostFacts["sshd"] {
     settings[name] = [...(settings[name] ?? []), ...values];
   }
   return settings;
+}
+
+/** Parses a line of ss, such as `LISTEN 0 511 0.0.0.0:80 0.0.0.0:* users:(("nginx",pid=7,fd=5))`. */
+function parseWebServer(line: string): HostFacts["webServers"][number] {
+  return { port: /:(\d+)\s/.exec(line)?.[1] ?? "", program: /"([^"]+)"/.exec(line)?.[1] ?? "a program" };
 }

@@ -81,6 +81,8 @@ awk '/^MemTotal|^MemAvailable/ { print $1, $2 }' /proc/meminfo
 section listening
 awk '$4 == "0A" { print "tcp " $2 }' /proc/net/tcp /proc/net/tcp6
 awk '$4 == "07" { print "udp " $2 }' /proc/net/udp /proc/net/udp6
+section web-servers
+ss -Hlntp '( sport = :80 or sport = :443 )'
 section addresses
 ip -4 -o addr show | awk '{ print $2, $4 }'
 section routes

@@ -30,6 +30,7 @@ export class IngressHost {
   readonly clock = new FakeClock();
   owners: Record<string, string> = {};
   ipv6Owners: Record<string, string> = {};
+  cgroup: string | undefined = "0::/system.slice/nginx.service";
   isIpv6Available = true;
   coreCount = 4;
 
@@ -46,6 +47,7 @@ export class IngressHost {
       log: SILENT,
       hash: (text) => hasher.hash(text),
       portOwners: () => (port) => this.owners[port],
+      cgroupOf: () => this.cgroup,
       ipv6PortOwners: () => (port) => this.ipv6Owners[port],
       isIpv6Available: () => this.isIpv6Available,
       coreCount: this.coreCount,
@@ -87,6 +89,8 @@ export function view(services: Readonly<Record<string, IngressService>>, more: P
       routes,
       gap,
     })),
+    node: {},
+    tasks: [],
     mesh: {},
     certificates: [],
     challenges: [],

@@ -66,6 +66,8 @@ export class FakeProxy implements ProxySocket {
   onCommand: () => void = () => undefined;
   /** If set, systemd fails to start the proxy with this message. */
   startFails: string | undefined;
+  /** Whether systemd starts the proxy at boot. */
+  isEnabled = false;
   #pid = 100;
   #pending = new Map<string, string>();
   #drafts = new Map<string, Map<string, string>>();
@@ -83,6 +85,8 @@ export class FakeProxy implements ProxySocket {
       const said = this.refuses(this.files.texts.get(file) ?? "");
       return { exitCode: said === undefined ? 0 : 1, stdout: "", stderr: said ?? "" };
     }
+    if (verb === "enable" || verb === "disable") this.isEnabled = verb === "enable";
+    if (verb === "is-enabled") return { exitCode: this.isEnabled ? 0 : 1, stdout: "", stderr: "" };
     if (verb === "enable" && this.startFails !== undefined) return { exitCode: 1, stdout: "", stderr: this.startFails };
     if (verb === "enable" && this.workers.size === 0) this.#load();
     if (verb === "is-active") return { exitCode: this.workers.size > 0 || this.isHung ? 0 : 3, stdout: "", stderr: "" };

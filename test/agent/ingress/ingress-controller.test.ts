@@ -315,17 +315,6 @@ describe("ingress changes that need a reload", () => {
 });
 
 describe("ingress failures", () => {
-  test("when another program uses an ingress port, the agent reports the conflict without blocking, and starts the proxy once the port is free", async () => {
-    machine.owners["80/tcp"] = "nginx (pid 7)";
-    const part = newController();
-    await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(part.reportedProblem).toContain("port 80 is taken by nginx (pid 7)");
-    expect(proxy.workers.size).toBe(0);
-    machine.owners = {};
-    await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect([proxy.workers.size, part.reportedProblem]).toEqual([1, undefined]);
-  });
-
   test("when davit's own proxy runs but does not answer, the agent says so instead of reporting a port conflict", async () => {
     machine.owners["80/tcp"] = "haproxy (pid 7)";
     proxy.isHung = true;

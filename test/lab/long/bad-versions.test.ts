@@ -54,6 +54,7 @@ test("a deployment fails while no node can serve its route, and waits for a node
   expect(await stack.deploy({ web })).toMatchObject({ exitCode: 6, stderr: expect.stringContaining("no node serves") });
   expect(await cluster.coordinator.must(["status"])).toContain("port 80 is taken");
   await cluster.coordinator.must(["service", "scale", "site_web=1"]);
+  for (const node of cluster.nodes) await cluster.coordinator.must(["node", "label", node, "davit.ingress=on"]);
   await lab.on("n1", "docker rm -f other");
   expect(await stack.deploy({ web })).toMatchObject({ exitCode: 0, stderr: expect.stringContaining("n2 does not") });
   expect(await statusAt("n1")).toBe(200);

@@ -204,6 +204,12 @@ function processOf(inode: string): string | undefined {
   return `${tryRead(() => readFileSync(`/proc/${pid}/comm`, "utf8").trim()) ?? "a process"} (pid ${pid})`;
 }
 
+/** Returns the control groups of a process that is named as by `processOf`, or undefined if it is gone. */
+export function cgroupOf(process: string): string | undefined {
+  const pid = /\(pid (\d+)\)$/.exec(process)?.[1];
+  return pid === undefined ? undefined : tryRead(() => readFileSync(`/proc/${pid}/cgroup`, "utf8"));
+}
+
 function descriptorsOf(pid: string): readonly string[] {
   return tryRead(() => readdirSync(`/proc/${pid}/fd`).map((name) => `/proc/${pid}/fd/${name}`)) ?? [];
 }

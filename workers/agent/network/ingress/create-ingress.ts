@@ -5,7 +5,7 @@ import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Hasher } from "../../../../src/ports/hasher.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { readIpv6Addresses } from "../../host/ipv6-addresses.ts";
-import { createPortOwnerLookup, readListeners } from "../../host/listening.ts";
+import { cgroupOf, createPortOwnerLookup, readListeners } from "../../host/listening.ts";
 import type { RunHostCommand } from "../run-command.ts";
 import { createIngressFiles } from "./ingress-files.ts";
 import { IngressController } from "./ingress-controller.ts";
@@ -34,6 +34,7 @@ export function createIngress(deps: {
     log,
     hash: (text) => hasher.hash(text),
     portOwners: createPortOwnerLookup,
+    cgroupOf,
     ipv6PortOwners: () => createPortOwnerLookup(readListeners("ipv6")),
     // The loopback address counts, so the proxy needs no reload when the host gets its public address after a boot.
     isIpv6Available: () => readIpv6Addresses().length > 0,

@@ -45,6 +45,7 @@ import {
   type SyncTarget,
 } from "./running-proxy.ts";
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
+import { decidePorts, describeHolders, type PortHolder, PROXY_PORTS } from "./port-claim.ts";
 import { HoldTimes } from "./hold-times.ts";
 
 /**
@@ -69,7 +70,7 @@ const RELOAD_FAILED = "the ingress proxy did not reload in time: the previous se
 const SAMPLE_INTERVAL_MS = 10_000;
 const BACKEND_POOL_FILE = "layout.json";
 const CERTIFICATES_DIRECTORY = "certificates";
-const PORTS = ["80/tcp", "443/tcp"] as const;
+const PORT_CLAIM_FILE = "ingress-port-claim";
 
 export type IngressContext = {
   readonly paths: IngressPaths;
@@ -87,6 +88,8 @@ export type IngressContext = {
   readonly portOwners: () => (port: string) => string | undefined;
   /** The same for IPv6 sockets alone. */
   readonly ipv6PortOwners: () => (port: string) => string | undefined;
+  /** Returns the control groups of a process that `portOwners` has named. */
+  readonly cgroupOf: (process: string) => string | undefined;
   /** Whether IPv6 is switched on in the host's kernel. */
   readonly isIpv6Available: () => boolean;
   readonly coreCount: number;
@@ -271,14 +274,16 @@ export class IngressController implements NetworkController {
     this.#problems = [];
     this.#startError = undefined;
     try {
-      if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
+      const isIdle = fullConfig.routes.length === 0 && fullConfig.challenges.length === 0;
+      if (isIdle || view.node.ingress === "off") return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
       this.#decideIpv6(view, this.#pool ?? (await this.#loadPool()));
       // An admin's change of the trusted addresses does not wait until a reload is due.
       if (!deepEqual(this.#trusted, view.mesh.trustedProxies)) this.#reloadDueMs = Number.NEGATIVE_INFINITY;
       this.#trusted = view.mesh.trustedProxies;
-      await this.#applyConfig(fullConfig);
-      await this.#openPorts();
+      await this.#applyConfig(fullConfig, view);
+      // The firewall may be what keeps another program on these ports private.
+      if (this.#startError === undefined) await this.#openPorts();
       this.#appliedView = view;
       this.#idleConnections.scheduleClose();
     } catch (error) {
@@ -298,10 +303,10 @@ export class IngressController implements NetworkController {
   #decideIpv6({ mesh }: NetworkView, pool: BackendPool): void {
     const hadIpv6 = pool.frame.hasIpv6 === true;
     const isWanted = mesh.ipv6 === true && this.#context.isIpv6Available();
-    const conflicts = isWanted && !hadIpv6 ? describeConflicts(this.#context.ipv6PortOwners()) : [];
+    const conflicts = isWanted && !hadIpv6 ? this.#holdersOf(this.#context.ipv6PortOwners()) : [];
     if (conflicts.length > 0)
       this.#addProblem(
-        `HTTP routes are not served over IPv6 on this node: ${conflicts.join(", ")}; stop that program, or move it to another port`,
+        `HTTP routes are not served over IPv6 on this node: ${describeHolders(conflicts)}; stop that program, or move it to another port`,
       );
     this.#hasIpv6 = isWanted && conflicts.length === 0;
     // Ports that the user has closed must not stay open until the next reload is due.
@@ -321,7 +326,7 @@ export class IngressController implements NetworkController {
     if (this.#firewallProblem !== undefined) this.#addProblem(this.#firewallProblem);
   }
 
-  async #applyConfig(fullConfig: ProxyConfig): Promise<void> {
+  async #applyConfig(fullConfig: ProxyConfig, view: NetworkView): Promise<void> {
     const target = await this.#writeFiles(fullConfig).catch(async (error: unknown) => {
       this.#addProblem(reasonOf(error));
       return await this.#targetWithoutFiles(fullConfig);
@@ -333,7 +338,7 @@ export class IngressController implements NetworkController {
     const workers = await this.#proxy.workers();
     if (workers === undefined) {
       this.#servicesAwaitingReload = [];
-      if (target.certificateFiles !== undefined) return await this.#start();
+      if (target.certificateFiles !== undefined) return await this.#start(view);
       this.#startError = `the configuration of the ingress proxy cannot be written: ${this.reportedProblem}`;
       return;
     }
@@ -469,26 +474,33 @@ export class IngressController implements NetworkController {
    * Starts the proxy, or records why it cannot start. A failed start is not an error for the caller: a stopped proxy
    * sends no requests to deregistered tasks.
    */
-  async #start(): Promise<void> {
-    const conflicts = describeConflicts(this.#context.portOwners());
+  async #start(view: NetworkView): Promise<void> {
+    const conflicts = this.#holdersOf(this.#context.portOwners());
     // If davit's own proxy is running, then the ports are taken by that proxy and not by another program.
     if (conflicts.length > 0 && (await this.#context.unit.isActive())) {
       this.#startError = "the ingress proxy does not answer on its control socket (systemctl restart davit-ingress)";
       return this.#addProblem(`HTTP routes are not updated on this node: ${this.#startError}`);
     }
-    if (conflicts.length > 0) {
-      this.#startError = conflicts.join(", ");
-      return this.#addProblem(
-        `HTTP routes are not served on this node: ${conflicts.join(", ")}; stop that program, or move it to another port`,
-      );
-    }
+    const { stateFiles, unit } = this.#context;
+    const { obstacle, claim } = decidePorts(conflicts, await stateFiles.read(PORT_CLAIM_FILE), view);
+    this.#startError = obstacle;
+    await (claim === undefined ? stateFiles.remove(PORT_CLAIM_FILE) : stateFiles.write(PORT_CLAIM_FILE, claim));
+    if (claim !== undefined) await unit.disable();
+    if (obstacle !== undefined) return this.#addProblem(`HTTP routes are not served on this node: ${obstacle}`);
     try {
-      await this.#context.unit.start();
+      await unit.start();
       this.#reloadDueMs = Number.NEGATIVE_INFINITY;
     } catch (error) {
       this.#startError = `the ingress proxy failed to start: ${reasonOf(error)}`;
       this.#addProblem(`HTTP routes are not served on this node: ${reasonOf(error)}`);
     }
+  }
+
+  #holdersOf(ownerOf: (port: string) => string | undefined): readonly PortHolder[] {
+    return PROXY_PORTS.flatMap((port) => {
+      const process = ownerOf(`${port}/tcp`);
+      return process === undefined ? [] : { port, process, cgroup: this.#context.cgroupOf(process) };
+    });
   }
 
   async #stop(): Promise<void> {
@@ -573,12 +585,4 @@ export class IngressController implements NetworkController {
     this.#addProblem(problem);
     this.#context.log.error("ingress", { reason: problem });
   }
-}
-
-/** Returns a message for each of the proxy's ports that a program uses. */
-function describeConflicts(ownerOf: (port: string) => string | undefined): readonly string[] {
-  return PORTS.flatMap((port) => {
-    const processName = ownerOf(port);
-    return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
-  });
 }

@@ -90,6 +90,12 @@ export class ProxyUnit {
     );
   }
 
+  /** Ends systemd's attempts to start the proxy, now and at boot. */
+  async disable(): Promise<void> {
+    if ((await this.#run(["systemctl", "is-enabled", "--quiet", INGRESS_UNIT])).exitCode !== 0) return;
+    await runOrThrow(this.#run, "stop the ingress proxy", ["systemctl", "disable", "--now", "--quiet", INGRESS_UNIT]);
+  }
+
   async isActive(): Promise<boolean> {
     return (await this.#run(["systemctl", "is-active", "--quiet", INGRESS_UNIT])).exitCode === 0;
   }
