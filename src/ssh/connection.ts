@@ -220,6 +220,8 @@ async function handshake(
     client.connect({
       sock: socket,
       username: target.user,
+      // Otherwise ssh2 judges by the server's name whether it forwards sockets.
+      strictVendor: false,
       authHandler: authentication.handler,
       readyTimeout: options.handshakeTimeoutMs,
       keepaliveInterval: options.keepAlive.intervalMs,

@@ -21,7 +21,7 @@ export type FakeHostOptions = {
   /** Never answers a request for a socket stream, like an sshd that is still setting up the session. */
   readonly ignoresSocketRequests?: boolean;
   readonly allowsTcpForwarding?: boolean;
-  /** Poses as OpenSSH and agrees to listen on a socket for the client, but does not create it. */
+  /** Agrees to listen on a socket for the client, but does not create it. */
   readonly acceptsListeners?: boolean;
   /** Produces a command's output instead of running it in a shell. */
   readonly onCommand?: (command: string) => string;
@@ -57,7 +57,7 @@ export async function startFakeHost(options: FakeHostOptions): Promise<FakeHost>
     });
   };
   const server = new Server(
-    { hostKeys: [key.privateKey], ...(options.acceptsListeners === true && { ident: "OpenSSH_9.2" }) },
+    { hostKeys: [key.privateKey], ident: options.loginMethod === "none" ? "Tailscale" : "OpenSSH_9.2" },
     serve,
   );
   servers.add(server);

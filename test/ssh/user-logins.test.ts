@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { resolveRoute, type UserRoute } from "../../src/ssh/config/resolve.ts";
+import { socketDialer } from "../../src/ssh/dial.ts";
 import { serveAsAgent, type SigningKey } from "../../src/ssh/keys/agent-protocol.ts";
 import { Keyring } from "../../src/ssh/keys/keyring.ts";
 import { formatTarget } from "../../src/ssh/target.ts";
@@ -108,6 +109,15 @@ test("an agent is named as the cause if the server gives up before the approval"
 test("a server that needs no key lets a user in who has none", async () => {
   const host = await hostFor("", { loginMethod: "none" });
   expect((await userLoginsOf({}).connect(routeTo(host), ANY_HOST)).hostKey).toBe(host.hostKey);
+});
+
+test("a socket is reached through a server that is not OpenSSH, and a missing one fails before anything is sent", async () => {
+  const host = await hostFor("", { loginMethod: "none", onCommand: () => "" });
+  const dial = socketDialer(await userLoginsOf({}).connect(routeTo(host), ANY_HOST), join(home, "socket"));
+  await expect(dial()).rejects.toThrow("cannot reach");
+  expect(host.commands).toEqual([expect.stringContaining(`agent dial ${home}/socket`)]);
+  await startAgent("socket", "", () => Promise.reject(new Error("not used")));
+  (await dial()).destroy();
 });
 
 test("a server that takes only passwords is refused for that reason", async () => {

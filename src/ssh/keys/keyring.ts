@@ -24,7 +24,11 @@ export async function askOnTerminal(question: string, complaint: string | undefi
     readPassphraseScript,
     complaint === undefined ? question : `${complaint}\n${question}`,
   );
-  return await new Response(Bun.spawn([...argv], { stderr: "ignore" }).stdout).text();
+  const child = Bun.spawn([...argv], { stderr: "ignore" });
+  // The command may finish through another host, and must not leave the terminal without its echo.
+  const cancel = (): void => child.kill();
+  process.once("exit", cancel);
+  return await new Response(child.stdout).text().finally(() => process.off("exit", cancel));
 }
 
 export class Keyring {
