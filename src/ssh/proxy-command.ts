@@ -18,7 +18,8 @@ export function openProxyCommand(
 ): Promise<Duplex> {
   const child = spawn(env["SHELL"] || "/bin/sh", ["-c", `exec ${command}`], { env });
   const hangUp = (): void => void child.kill("SIGHUP");
-  process.once("exit", hangUp);
+  // There is one listener for each host, and more than ten would cause a warning.
+  process.setMaxListeners(process.getMaxListeners() + 1).once("exit", hangUp);
   const stream = new Duplex({
     read: () => void child.stdout.resume(),
     write: (bytes: Uint8Array, _encoding, done) => void child.stdin.write(bytes, done),

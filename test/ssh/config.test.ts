@@ -266,6 +266,12 @@ describe("with OpenSSH", () => {
     expect(resolveRoute("web", withSsh())).toEqual(expected);
   });
 
+  test("the settings that davit cannot follow are named", () => {
+    put("config", "PKCS11Provider /lib/card.so\nProxyUseFdpass yes\nHost vm\n ProxyCommand nc -F %h %p\n");
+    expect(resolveTarget("web", withSsh()).skippedKeyMessages.join()).toContain("ssh-add -s /lib/card.so");
+    expect(() => resolveTarget("vm", withSsh())).toThrow("does not support ProxyUseFdpass");
+  });
+
   test("a file that ssh rejects is still read", () => {
     put("config", "NoSuchKeyword yes\nPort 23\n");
     expect(resolveTarget("web", withSsh()).port).toBe(23);

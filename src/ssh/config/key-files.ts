@@ -30,18 +30,21 @@ export function readKeys(
 ): KeyFiles {
   const pathsOf = (files: readonly string[]): readonly string[] =>
     files.filter((file) => !isNone(file)).flatMap((file) => expandPath(file, pathContext) ?? []);
-  const { identityFiles, certificateFiles } = settings;
+  const { identityFiles, certificateFiles, pkcs11Provider = "none" } = settings;
   const paths = pathsOf(
     explicitFiles ?? (identityFiles.length > 0 ? identityFiles : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`)),
   );
   const missing = paths.find((path) => !existsSync(path) && !existsSync(`${path}.pub`));
   if (explicitFiles !== undefined && missing !== undefined)
     throw new DavitError("invalid_input", `cannot read the SSH key ${missing}: there is no such file`);
+  const cardMessages = isNone(pkcs11Provider)
+    ? []
+    : [`davit uses a smart card only through ssh-agent (ssh-add -s ${pkcs11Provider})`];
   const keys = paths.map(readKey);
   const certificates = [...pathsOf(certificateFiles), ...paths.map((path) => `${path}-cert.pub`)].map(readIfPresent);
   return {
     identities: [...keys.flatMap((key) => key.identities), ...certificates].filter((text) => text !== ""),
-    skippedKeyMessages: keys.flatMap((key) => key.skippedKeyMessages),
+    skippedKeyMessages: [...keys.flatMap((key) => key.skippedKeyMessages), ...cardMessages],
     lockedKeys: keys.flatMap((key) => key.lockedKeys),
   };
 }

@@ -27,6 +27,8 @@ export type HostSettings = {
   /** "none", or the list of jump hosts as written in the file. */
   readonly proxyJump?: string;
   readonly proxyCommand?: string;
+  readonly proxyUseFdpass: boolean;
+  readonly pkcs11Provider?: string;
   readonly userKnownHostsFiles?: readonly string[];
   readonly globalKnownHostsFiles?: readonly string[];
 };
@@ -171,10 +173,10 @@ class SettingsCollector {
     const [first] = values;
     const isList = keyword === "identityfile" || keyword === "certificatefile";
     // As in ssh, only the first of ProxyCommand and ProxyJump applies, even if its value is `none`.
-    const rivals = keyword.startsWith("proxy") ? ["proxycommand", "proxyjump"] : [keyword];
+    const rivals = /^proxy(command|jump)$/.test(keyword) ? ["proxycommand", "proxyjump"] : [keyword];
     if (!isList && (!SUPPORTED_KEYWORDS.has(keyword) || rivals.some((rival) => this.#values.has(rival)))) return;
-    // A login may work without the certificate.
-    if (active !== true && keyword === "certificatefile") return;
+    // A login may work without these.
+    if (active !== true && ["certificatefile", "pkcs11provider", "proxyusefdpass"].includes(keyword)) return;
     if (active !== true) throw active;
     if (first === undefined) throw configError(line, `${line.keyword} has no value`);
     if (keyword === "port" && !/^\d{1,5}$/.test(first)) throw configError(line, `Port ${first} is not a port`);
@@ -205,6 +207,8 @@ class SettingsCollector {
       ...optionalField("user", user),
       ...(port === undefined ? {} : { port: Number(port) }),
       ...optionalField("identityAgent", identityAgent),
+      proxyUseFdpass: firstValue("proxyusefdpass")?.toLowerCase() === "yes",
+      ...optionalField("pkcs11Provider", firstValue("pkcs11provider")),
       ...optionalField("proxyJump", proxyJump),
       ...optionalField("proxyCommand", firstValue("proxycommand")),
       ...optionalField("userKnownHostsFiles", userKnownHostsFiles),
@@ -231,6 +235,8 @@ const SUPPORTED_KEYWORDS = new Set([
   "identityagent",
   "proxyjump",
   "proxycommand",
+  "proxyusefdpass",
+  "pkcs11provider",
   "userknownhostsfile",
   "globalknownhostsfile",
 ]);

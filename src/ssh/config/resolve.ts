@@ -117,9 +117,16 @@ export function resolveRoute(text: string, options: ResolveOptions): UserRoute {
 }
 
 /** A target can come from a project's file, so its names must mean nothing to the shell. */
-function proxyCommandOf({ settings: { proxyCommand }, pathContext: { tokens } }: ResolvedHost): string | undefined {
-  if (isNone(proxyCommand)) return undefined;
-  return proxyCommand?.replaceAll(/%([%hknpr])/g, (_token, letter: string) => {
+function proxyCommandOf({
+  settings: { proxyCommand, proxyUseFdpass },
+  pathContext: { tokens },
+}: ResolvedHost): string | undefined {
+  if (proxyCommand === undefined || isNone(proxyCommand)) return undefined;
+  if (proxyUseFdpass)
+    throw new DavitError("not_supported", `cannot connect to ${tokens["n"]}: davit does not support ProxyUseFdpass`, {
+      hint: "use the host's own address, or a ProxyCommand that relays standard input and output",
+    });
+  return proxyCommand.replaceAll(/%([%hknpr])/g, (_token, letter: string) => {
     const value = tokens[letter] ?? "";
     if (isPlainName(value)) return value;
     throw new DavitError("invalid_input", `cannot pass ${JSON.stringify(value)} to a ProxyCommand`, {
