@@ -31,8 +31,11 @@ export async function checkHost(
         return await removeLeftovers(input.shell, currentFacts, input.context);
       }),
   });
-  for (const finding of warnings) reportProgress(`${finding.message}; ${finding.hint}`);
-  const message = `${facts.os.name}, ${facts.architecture}, kernel ${facts.kernel}: the host can join`;
+  const texts = warnings.map((finding) => `${finding.message}; ${finding.hint}`);
+  for (const text of texts) reportProgress(text);
+  // Only a step's result stays on the screen.
+  const verdict = `${facts.os.name}, ${facts.architecture}, kernel ${facts.kernel}: the host can join`;
+  const message = [verdict, ...texts].join(". Warning: ");
   return { value: { facts, formerId: previousNodeId }, message };
 }
 

@@ -62,9 +62,9 @@ async function untilStatusSays(text: string): Promise<string> {
 }
 
 test("init names the program, and a deployment that no node serves fails", async () => {
-  const { stdout, stderr } = await laptop.davit(["init", `root@${lab.ip("n1")}`, "--yes", "--accept-host-key"]);
+  const { stderr } = await laptop.davit(["init", `root@${lab.ip("n1")}`, "--yes", "--accept-host-key"]);
   expect(await deploy()).toMatchObject({ exitCode: 6 });
-  expect(stdout + stderr).toContain("nginx has port 80");
+  expect(stderr).toMatch(/preflight: .*nginx has port 80/);
 });
 
 test("nginx keeps its port through a stop of 12 s, and through reboots", async () => {
