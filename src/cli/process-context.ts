@@ -13,6 +13,7 @@ import { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { addressesOf, connectTo, type CoordinatorAddress, needsToken } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
 import { throwIfOnlyNode } from "./node/local-node.ts";
+import { waitingForRateLimit } from "../ports/rate-limit.ts";
 
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
@@ -64,7 +65,9 @@ export function createProcessContext(
     isCoordinatorLocal: () => addresses().every(({ kind }) => kind === "socket"),
     openCoordinatorHost: async (sudoPassword) => {
       const { openCoordinatorHost } = await import("./upgrade/coordinator-host.ts");
-      const opened = await openCoordinatorHost(addresses(), process.env, sudoPassword);
+      const opened = await waitingForRateLimit({ sleep: Bun.sleep, onWait: inform }, () =>
+        openCoordinatorHost(addresses(), process.env, sudoPassword),
+      );
       if (opened !== undefined) client = connect([opened.address]);
       return opened?.host;
     },

@@ -23,6 +23,7 @@ import {
 } from "./transport.ts";
 import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
+import { withRateLimitWait } from "./rate-limit.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */
 const RECONNECT_DELAYS_MS: readonly number[] = [200, 1_000, 2_000, 5_000];
@@ -83,9 +84,9 @@ type Query = Readonly<Record<string, string | number | boolean | undefined>>;
  */
 export function createClient(target: ClientTarget | readonly ClientTarget[], options: ClientOptions = {}): DavitClient {
   const transports = [target].flat().map((each) => createTransport(each, options));
-  const transport =
-    (transports.length === 1 ? transports[0] : undefined) ??
-    createFailoverTransport(transports, { nowMs: () => performance.now(), pause, onWait: options.onWait });
+  const waits = { nowMs: () => performance.now(), pause, onWait: options.onWait };
+  const only = transports.length === 1 ? transports[0] : undefined;
+  const transport = withRateLimitWait(only ?? createFailoverTransport(transports, waits), waits);
   const callRoute: CallRoute = (route, ...[input = {}, { ifMatch } = {}]) => {
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");

@@ -6,6 +6,7 @@ import type { HealthView } from "../contract/system.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { ApiRequest, Transport } from "./transport.ts";
+import { RateLimitError } from "../ports/rate-limit.ts";
 
 export type FailoverOptions = {
   readonly nowMs: () => number;
@@ -115,6 +116,8 @@ async function findBestTransport(transports: readonly Transport[], { pause }: Fa
     const transport = transports.find((each) => withoutNodes.has(each));
     if (transport !== undefined) return { transport };
     const errors: readonly unknown[] = (cause as AggregateError).errors;
+    const [limit] = errors.filter((error) => error instanceof RateLimitError).toSorted((a, b) => a.waitMs - b.waitMs);
+    if (limit !== undefined) throw limit;
     const keyError = errors
       .filter((error) => error instanceof DavitError)
       .find(({ kind }) => kind === "host_key_changed" || kind === "host_key_unknown");

@@ -11,6 +11,7 @@ import { hostKeyError } from "./host-keys.ts";
 import { askOnTerminal, type AskPassphrase, Keyring } from "./keys/keyring.ts";
 import { openProxyCommand } from "./proxy-command.ts";
 import { formatTarget } from "./target.ts";
+import { userDialHistories } from "./dial-history-file.ts";
 
 type Environment = ResolveOptions["environment"];
 
@@ -34,10 +35,11 @@ class UserLogins {
   readonly keyring = new Keyring();
   readonly #environment: Environment;
   readonly #connections = new Map<string, Promise<Connection>>();
-  readonly #handshakeLimits = new HandshakeLimits();
+  readonly #handshakeLimits: HandshakeLimits;
 
   constructor(environment: Environment) {
     this.#environment = environment;
+    this.#handshakeLimits = new HandshakeLimits(userDialHistories(environment));
   }
 
   isConnected({ jumps, target }: UserRoute): boolean {

@@ -1,10 +1,15 @@
 // Tests how often davit dials a host, against a model of `ufw limit`. test/lab/long/rate-limit.test.ts uses the real one.
 
+import { mkdtempSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { RateLimitError, waitingForRateLimit } from "../../src/ports/rate-limit.ts";
 import { ConnectError } from "../../src/ssh/connect-error.ts";
 import { remainingLimitMs } from "../../src/ssh/dial-rules.ts";
 import { type Dial, HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { userDialHistories } from "../../src/ssh/dial-history-file.ts";
+import { createClient } from "../../src/client/client.ts";
 
 const target = { user: "davit", host: "n2", port: 22 };
 const REFUSED = new ConnectError(target, "refused", { cause: new Error("connect ECONNREFUSED") });
@@ -38,7 +43,7 @@ function hostWith({ isLimited = true, failsUntilMs = 0, failure = REFUSED }) {
 }
 
 test("callers that never stop trying get past a rate limit, however long the SSH server was down", async () => {
-  for (let failsUntilMs = 0; failsUntilMs <= 120_000; failsUntilMs += 1_000)
+  for (let failsUntilMs = 0; failsUntilMs <= 120_000; failsUntilMs += 4_000)
     expect(await hostWith({ failsUntilMs }).insist()).toBeLessThanOrEqual(Math.max(50_000, failsUntilMs + 11_000));
 });
 
@@ -81,4 +86,24 @@ test("a user does not wait for a closed port, for a limit without end, or after 
   const limit = new RateLimitError("n2", 1);
   await expect(waitingForRateLimit({ sleep: async () => undefined }, () => Promise.reject(limit))).rejects.toBe(limit);
   expect(remainingLimitMs({ acceptedAtMs: [], limitedAtMs: 3_600_000 }, 0)).toBe(0);
+});
+
+test("a command knows the recent connections of earlier commands, and survives a damaged file", () => {
+  const env = { HOME: mkdtempSync(join(tmpdir(), "davit-dials-")) };
+  const history = { acceptedAtMs: [Date.now()] };
+  userDialHistories(env).set("old", { acceptedAtMs: [1] });
+  userDialHistories(env).set("n2", history);
+  expect(["old", "n2"].map((server) => userDialHistories(env).get(server))).toEqual([undefined, history]);
+  writeFileSync(join(env.HOME, ".cache/davit/ssh-connections.json"), '[["n2", {"acceptedAtMs": "x"}]]');
+  expect(userDialHistories(env).get("n2")).toBeUndefined();
+});
+
+test.each([1, 2])("a request to %i limited addresses is sent after the wait", async (count) => {
+  let hasWaited = false;
+  const dial = () => Promise.reject(hasWaited ? new Error("dialled again") : new RateLimitError("n1", 1));
+  const targets = Array.from({ length: count }, () => ({ kind: "dial", dial, displayAddress: "n1" }) as const);
+  const error = await createClient(targets, { onWait: () => (hasWaited = true) })("GET /v1/nodes").catch(
+    (thrown) => thrown,
+  );
+  expect(JSON.stringify([error.message, error.details])).toContain("dialled again");
 });

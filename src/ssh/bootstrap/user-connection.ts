@@ -11,6 +11,7 @@ import { type ShellOptions, SshHostShell } from "../host-shell.ts";
 import { findRootAccess } from "../root-access.ts";
 import { formatTarget } from "../target.ts";
 import type { StepRunner } from "./steps.ts";
+import { waitingForRateLimit } from "../../ports/rate-limit.ts";
 
 /** The fields of a JoinRequest that are needed to connect. */
 export type UserSshLogin = Omit<JoinRequest, "name" | "labels">;
@@ -40,8 +41,8 @@ export function connectStep(
   access: UserSshLogin,
   logIn: () => Promise<Connection>,
 ): Promise<Connection> {
-  return steps.run("connect", `connect to ${formatTarget(access)}`, async () => {
-    const connection = await logIn();
+  return steps.run("connect", `connect to ${formatTarget(access)}`, async (onWait) => {
+    const connection = await waitingForRateLimit({ sleep: Bun.sleep, onWait }, logIn);
     return {
       value: connection,
       message: `connected; its host key is pinned: ${fingerprintOfKeyLine(connection.hostKey)}`,

@@ -1,0 +1,16 @@
+// Repeats a request whose SSH connection a host's rate limit has refused. Nothing was sent, so that is safe for writes.
+
+import { waitingForRateLimit } from "../ports/rate-limit.ts";
+import type { FailoverOptions } from "./failover.ts";
+import type { ApiRequest, Transport } from "./transport.ts";
+
+export function withRateLimitWait(transport: Transport, { pause, onWait }: FailoverOptions): Transport {
+  const send = <Result>({ signal }: ApiRequest, run: () => Promise<Result>): Promise<Result> =>
+    waitingForRateLimit({ sleep: (delayMs) => pause(delayMs, signal), onWait }, run);
+  return {
+    json: (call) => send(call, () => transport.json(call)),
+    bytes: (call) => send(call, () => transport.bytes(call)),
+    stream: (call) => send(call, () => transport.stream(call)),
+    upgrade: (call) => send(call, () => transport.upgrade(call)),
+  };
+}
