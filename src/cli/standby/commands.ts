@@ -7,6 +7,7 @@ import { EXIT } from "../exit-codes.ts";
 import { completeNodeNames, NODE_REF } from "../refs.ts";
 import { explainBrokenConnection, installStandby, renderStandby, waitUntilSettled } from "./settle.ts";
 import { progressPrinter } from "./wait.ts";
+import { clientAvoiding } from "./other-coordinator.ts";
 
 const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliContext>({
   docs: {
@@ -65,7 +66,7 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
   },
   parameters: { positional: NODE_REF },
   async func(_flags, node) {
-    const client = await this.client();
+    const client = await clientAvoiding(this, node);
     const { name } = await client.removeStandby(node, progressPrinter(this, node)).catch(explainBrokenConnection);
     printResult(this, `${name} is no longer the standby`);
   },

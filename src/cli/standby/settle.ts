@@ -9,6 +9,7 @@ import { lacksNodesForWitness } from "../../core/pair/status.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
+import { clientAvoiding } from "./other-coordinator.ts";
 
 /** Returns undefined if the coordinator is too old to have a standby. */
 export async function readStandby(context: CliContext): Promise<StandbyView | undefined> {
@@ -17,8 +18,8 @@ export async function readStandby(context: CliContext): Promise<StandbyView | un
 }
 
 export async function installStandby(context: CliContext, request: StandbyRequest, print = printResult): Promise<void> {
-  const client = await context.client();
   const { node, witness } = request;
+  const client = await clientAvoiding(context, node);
   const { name } = await client.addStandby(request, progressPrinter(context, node)).catch(explainBrokenConnection);
   const witnessName = witness && (await client("GET /v1/nodes/{ref}", { ref: witness })).name;
   const hasExpectedRoles = (view: StandbyView): boolean =>
