@@ -79,6 +79,7 @@ export type RolloutState = (typeof ROLLOUT_STATES)[number];
 export type ErrorKind =
   | "host_key_unknown"
   | "host_key_changed"
+  | "host_unreachable"
   | "no_ssh_key"
   | "ssh_keys_refused"
   | "sudo_password_needed"

@@ -5,6 +5,8 @@ import type { SshAddress } from "../core/model/records.ts";
 
 export type SshTarget = SshAddress & { readonly user: string };
 
+export type SshServer = { readonly address: SshAddress; readonly hostKey: string };
+
 /** The keys to authenticate with. Private keys are unencrypted PEM text. */
 export type Credentials = {
   /** Private keys (PEM), or public keys ("ssh-ed25519 AAAA…") that select a key in the ssh-agent. */

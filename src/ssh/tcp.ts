@@ -15,6 +15,7 @@ export async function openSocket(target: SshTarget, timeoutMs: number): Promise<
     const version = isIP(target.host);
     if (version === 0 || (await hasRouteTo(target.host))) throw cause;
     throw new ConnectError(target, `this machine has no IPv${version} route to that address`, {
+      kind: "host_unreachable",
       hint: `give this machine IPv${version}, or use another address of the host`,
       cause,
     });
@@ -59,17 +60,20 @@ function unreachableError(target: SshTarget, error: Error): DavitError {
   const code = (error as NodeJS.ErrnoException).code ?? "";
   if (code === "ECONNREFUSED") {
     return new ConnectError(target, `connection refused: no SSH server answers on port ${target.port}`, {
+      kind: "host_unreachable",
       hint: "check the address, start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port. If the host limits connections (ufw limit), wait 30 s",
       cause: error,
     });
   }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
     return new ConnectError(target, `the name ${target.host} cannot be resolved`, {
+      kind: "host_unreachable",
       hint: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
       cause: error,
     });
   }
   return new ConnectError(target, `the host cannot be reached: ${error.message}`, {
+    kind: "host_unreachable",
     hint: "check that the host is running, that the address is right, and that no firewall blocks SSH",
     cause: error,
   });

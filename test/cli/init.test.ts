@@ -5,64 +5,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
+import type { Host } from "../../src/cli/init/plan.ts";
 import {
-  findProblems,
-  type FoundCluster,
-  type Host,
-  type InitRequest,
-  type Plan,
-  planInit,
-} from "../../src/cli/init/plan.ts";
-import { chooseContextName, saveContext, saveHostKeys } from "../../src/cli/init/user-files.ts";
-import { invariant } from "../../src/core/model/invariant.ts";
+  chooseContextName,
+  missingCoordinatorWarning,
+  saveContext,
+  saveHostKeys,
+} from "../../src/cli/init/user-files.ts";
 import { placesForHostKeys } from "../../src/ssh/config/resolve.ts";
-import { CLUSTER, factsOf } from "../ssh/host-facts.ts";
 import { Harness } from "./harness.ts";
-
-const FINISHED: FoundCluster = {
-  clusterId: CLUSTER,
-  version: "0.4.0",
-  addressPool: "10.210.0.0/16",
-  nodes: ["a", "b", "c"].map((name) => ({ id: name, name, address: name })),
-  roles: { primary: "a", standby: "b" },
-};
-
-function bare(name: string, facts: Readonly<Record<string, string>> = {}): Host {
-  return {
-    target: name,
-    login: { user: "admin", host: name, port: 22 },
-    url: `ssh://${name}`,
-    facts: factsOf({ hostname: name, ...facts }),
-    // This machine's clock is an hour off, which does not matter.
-    clock: { aheadMs: 3_600_000, uncertaintyMs: 10 },
-    newKeys: [],
-    sudoPassword: undefined,
-    options: {},
-    hasCoordinator: false,
-    cluster: undefined,
-  };
-}
-
-function node(name: string, changes?: Partial<FoundCluster>): Host {
-  const host = bare(name, { node: JSON.stringify({ clusterId: CLUSTER, nodeId: name, nodeName: name }) });
-  return changes === undefined ? host : { ...host, hasCoordinator: true, cluster: { ...FINISHED, ...changes } };
-}
-
-function planOf(hosts: readonly Host[], changes: Partial<InitRequest> = {}): Plan & { readonly problems: string } {
-  const targets = hosts.map(({ target }) => target);
-  const request: InitRequest = {
-    options: {},
-    targets,
-    noStandby: false,
-    version: "0.4.0",
-    architectures: ["x64"],
-    ...changes,
-  };
-  const plan = planInit(hosts, request);
-  invariant(plan !== undefined, "there is no host");
-  const lines = findProblems(plan, request).map(({ where, message, hint }) => `${where}: ${message}; ${hint}`);
-  return { ...plan, problems: lines.join("\n") };
-}
+import { bare, node, planOf } from "./init-hosts.ts";
+import { CLUSTER } from "../ssh/host-facts.ts";
 
 function emptyHome(): { readonly HOME: string } {
   return { HOME: mkdtempSync(join(tmpdir(), "davit-init-")) };
@@ -128,6 +81,37 @@ test("a cluster keeps its context, and a name that means another cluster is refu
   mkdirSync(join(env.HOME, ".local/share/davit"), { recursive: true });
   writeFileSync(join(env.HOME, ".local/share/davit/davit.db"), "");
   expect(() => chooseContextName(env, planOf([c]), undefined)).toThrow("the coordinator on this machine");
+});
+
+test.each([
+  ["its cluster's ID", CLUSTER],
+  ["no cluster's ID", undefined],
+])("a context with %s follows a coordinator to its new address, and keeps the other's", (_what, clusterId) => {
+  const env = emptyHome();
+  saveHostKeys([
+    {
+      file: join(env.HOME, ".ssh/known_hosts"),
+      knownHostsLine: `a ${a.hostKey}`,
+      host: "a",
+      type: "",
+      fingerprint: "",
+    },
+  ]);
+  saveContext(env, "default", [a, b], {}, clusterId);
+  const address = { login: bare("new").login, url: "ssh://new" };
+  const clone = { ...node("c", { clusterId: "other" }), ...address, hostKey: a.hostKey };
+  expect(() => chooseContextName(env, planOf([clone]), undefined)).toThrow("means another cluster");
+  const moved = { ...node("a", {}), ...address };
+  saveContext(env, chooseContextName(env, planOf([moved]), undefined), [moved], {});
+  expect(new ClusterSelection({}, env).current.host).toBe("ssh://new,ssh://b");
+});
+
+test("init names the command that adds a missing standby to the context", () => {
+  const [env, plan] = [emptyHome(), planOf([node("a", {})])];
+  saveContext(env, "default", [a], {});
+  expect(missingCoordinatorWarning(env, "default", plan)).toMatch(/coordinator on b[^]*davit init a admin@b$/);
+  saveContext(env, "default", [b], {});
+  expect(missingCoordinatorWarning(env, "default", plan)).toBeUndefined();
 });
 
 test("a host key gets a line of its own, and has no place if the configuration discards keys", () => {

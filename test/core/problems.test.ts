@@ -254,3 +254,11 @@ test.each([
   const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", connectionFailure })] });
   expect(problem?.remedy.match(/davit .*/)?.[0]).toBe(command);
 });
+
+test.each([
+  ["login_refused", "AllowUsers"],
+  ["port_closed", "davit node update n1 --address '[2001:db8::1]:PORT'"],
+] as const)("for a lost node with the failure %s, the remedy names %s", (kind, text) => {
+  const node = nodeView("n1", { presence: "lost", address: "2001:db8::1", connectionFailure: { kind } });
+  expect(problemsIn({ nodes: [node] })[0]?.remedy).toContain(text);
+});

@@ -21,6 +21,7 @@ test.each([
   let hasWaited = false;
   await waitForCloudInit(
     LOCAL_SHELL,
+    "n1",
     () => ((hasWaited = true), writeFileSync(join(folder, "result.json"), "")),
     folder,
   );

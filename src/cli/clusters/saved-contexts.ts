@@ -15,6 +15,8 @@ export type SavedContext = {
   readonly token?: string;
   /** The files with which `davit init` has logged in. */
   readonly sshFiles?: SshFiles;
+  /** Lets `davit init` recognise the cluster at a new address. */
+  readonly clusterId?: string;
 };
 
 /** `current` is the context that `davit context use` has chosen. */

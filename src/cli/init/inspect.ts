@@ -1,6 +1,7 @@
 // Looks at one host for `davit init`, and changes nothing. It logs in before the user has accepted a new host key, so
 // that one question can cover the keys and the plan. Such a login gives away no secret; a sudo password waits for the key.
 
+import { lookup } from "node:dns/promises";
 import { createClient } from "../../client/client.ts";
 import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -14,7 +15,7 @@ import { socketDialer } from "../../ssh/dial.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import { formatAddress } from "../../ssh/target.ts";
 import { userLoginsOf } from "../../ssh/user-logins.ts";
-import type { CliContext } from "../context.ts";
+import { type CliContext, printInfo } from "../context.ts";
 import { confirmHostKeys } from "../node/host-keys.ts";
 import type { JoinPrompts } from "../node/join-prompts.ts";
 import { poll } from "../poll.ts";
@@ -22,6 +23,9 @@ import { findRemoteSocket } from "../remote-socket.ts";
 import { readStandby } from "../standby/settle.ts";
 import { DATA_DIR, OPTIONS_FILE, parseServiceOptions } from "../system/unit.ts";
 import type { FoundCluster, Host, KeyToSave } from "./plan.ts";
+import { waitingForRateLimit } from "../../ports/rate-limit.ts";
+import { waitForCloudInit } from "../../ssh/bootstrap/cloud-init.ts";
+import { isPrivateIpv4 } from "../../core/model/ip-address.ts";
 
 /** How long a coordinator may take to answer. It may be starting, or taking over. */
 const ANSWER_TIMEOUT_MS = 15_000;
@@ -41,12 +45,20 @@ export async function inspectHost(inspection: Inspection, target: string): Promi
   const { context, ssh, prompts } = inspection;
   const { skippedKeyMessages: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, ssh);
   const login = { ...access, acceptNewHostKey: true };
-  const connection = await userLoginsOf(context.env).connect(resolveRoute(target, ssh), {
-    acceptNewHostKey: true,
-    askPassphrase: prompts.askPassphrase,
-  });
+  const said = new Set<string>();
+  const onWait = (message: string): void => {
+    if (!said.has(message)) printInfo(context, `${target}  ${message}`);
+    said.add(message);
+  };
+  const connection = await waitingForRateLimit({ sleep: Bun.sleep, onWait }, () =>
+    userLoginsOf(context.env).connect(resolveRoute(target, ssh), {
+      acceptNewHostKey: true,
+      askPassphrase: prompts.askPassphrase,
+    }),
+  );
   const newKeys = findNewKeys(connection, login, placesForHostKeys(target, ssh));
   const { shell, options: root } = await becomeRoot(inspection, connection, login, newKeys);
+  await waitForCloudInit(shell, login.host, (message) => onWait(`${message} …`));
   const startMs = context.nowMs();
   const facts = await gatherFacts(shell, true);
   const uncertaintyMs = (context.nowMs() - startMs) / 2;
@@ -57,6 +69,12 @@ export async function inspectHost(inspection: Inspection, target: string): Promi
   return {
     target,
     login: connection.target,
+    hasPrivateLogin: await lookup(login.host, 4).then(
+      ({ address }) => isPrivateIpv4(address),
+      () => false,
+    ),
+    hasJumpHost: login.jump.length > 0,
+    hostKey: connection.hostKey,
     url: `ssh://${target}${dataDir === DATA_DIR ? "" : socketPath}`,
     shell,
     facts,

@@ -4,7 +4,7 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { StandbyView } from "../../contract/standby.ts";
 import { nodeNameOfHost } from "../../core/commands/add-node.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
-import { DEFAULT_MESH_PORT, DEFAULT_POOL } from "../../core/model/records.ts";
+import { DEFAULT_MESH_PORT, DEFAULT_POOL, type SshAddress } from "../../core/model/records.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { checkPreflight } from "../../ssh/bootstrap/check-preflight.ts";
 import type { HostFacts } from "../../ssh/bootstrap/facts.ts";
@@ -13,8 +13,9 @@ import { formatAddress, type SshTarget } from "../../ssh/target.ts";
 import type { NewHostKey } from "../node/host-keys.ts";
 import { hasAddress } from "../node/replace.ts";
 import { sudoHint } from "../remote-socket.ts";
-import { renderTable } from "../render/table.ts";
 import { STORED_OPTIONS, type UpFlags } from "../system/unit.ts";
+import type { Finding } from "../../ssh/bootstrap/findings.ts";
+import type { MeshSettings } from "../../ssh/bootstrap/network-plan.ts";
 
 /** `file` is the known_hosts file that gets the key. */
 export type KeyToSave = NewHostKey & { readonly file: string };
@@ -23,7 +24,7 @@ export type FoundCluster = {
   readonly clusterId: string;
   readonly version: string;
   readonly addressPool: string;
-  readonly nodes: readonly Pick<NodeView, "id" | "name" | "address">[];
+  readonly nodes: readonly Pick<NodeView, "id" | "name" | "address" | "presence" | "edge">[];
   readonly roles: Pick<StandbyView, "primary" | "standby" | "lostStandby">;
 };
 
@@ -31,6 +32,10 @@ export type Host = {
   /** The host as the user wrote it. */
   readonly target: string;
   readonly login: SshTarget;
+  /** Whether the login's host is a private address, or a name for one. */
+  readonly hasPrivateLogin: boolean;
+  readonly hasJumpHost: boolean;
+  readonly hostKey: string;
   /** The address of a coordinator on this host. */
   readonly url: string;
   readonly facts: HostFacts;
@@ -65,6 +70,8 @@ export type Plan<Listed extends Host = Host> = {
   readonly primary: Listed;
   readonly joining: readonly Listed[];
   readonly newStandby: Listed | undefined;
+  /** By target: where the cluster reaches a new host if not by the user's way, and the new address of a node. */
+  readonly addresses: ReadonlyMap<string, SshAddress>;
 };
 
 /** A standby takes over by itself only with a third node as witness. */
@@ -91,10 +98,11 @@ export function planInit<Listed extends Host>(
     primary,
     joining: hosts.filter((host) => nodeOf(host, cluster) === undefined),
     newStandby: hosts.find(({ target }) => target === standbyTarget),
+    addresses: new Map(),
   };
 }
 
-function nodeOf({ facts }: Host, cluster: FoundCluster | undefined): FoundCluster["nodes"][number] | undefined {
+export function nodeOf({ facts }: Host, cluster: FoundCluster | undefined): FoundCluster["nodes"][number] | undefined {
   const nodeId = parseNodeFile(facts.davitInstallation.nodeFileText)?.nodeId;
   return cluster?.nodes.find(({ id }) => id === nodeId);
 }
@@ -172,12 +180,14 @@ function checkOptions(host: Host, { hosts, primary, cluster }: Plan, request: In
     );
 }
 
-function checkName(host: Host, { hosts, cluster, primary, joining }: Plan): readonly ErrorDetail[] {
+function checkName(host: Host, { hosts, cluster, primary, joining, addresses }: Plan): readonly ErrorDetail[] {
   const name = nodeNameOf(host, cluster);
   const rename = "give it another name there: sudo hostnamectl set-hostname NAME";
   const first = hosts.find((other) => nodeNameOf(other, cluster) === name);
   if (first !== host) return problem(`it is named ${name}, like ${first?.target}`, `list each host once, or ${rename}`);
-  const old = cluster?.nodes.find((node) => node.name === name || hasAddress(node, host.login));
+  const old = cluster?.nodes.find(
+    (node) => node.name === name || hasAddress(node, addresses.get(host.target) ?? host.login),
+  );
   if (old === undefined || !joining.includes(host)) return [];
   return problem(
     `the cluster has another host with this name or address: node ${old.name} (${old.address})`,
@@ -194,28 +204,43 @@ function checkBinary({ facts }: Host, _plan: Plan, { architectures }: InitReques
   );
 }
 
-/** Makes the checks of a join. Leaves out their warnings, which the join prints. */
-function checkSystem(
-  { facts, login, clock }: Host,
-  { cluster, primary }: Plan,
-  request: InitRequest,
-): readonly ErrorDetail[] {
+export function meshOf({ primary }: Plan, request: InitRequest): MeshSettings {
   const options = { ...primary.options, ...request.options };
-  const findings = checkPreflight(facts, {
+  return {
+    port: Number(options["--mesh-port"] ?? DEFAULT_MESH_PORT),
+    encryption: options["--encryption"] === "off" ? "off" : "wireguard",
+  };
+}
+
+/** Makes the checks of a join. */
+function findingsOf({ target, facts, login, clock }: Host, plan: Plan, request: InitRequest): readonly Finding[] {
+  const { cluster, primary, addresses } = plan;
+  const options = { ...primary.options, ...request.options };
+  const address = addresses.get(target) ?? login;
+  return checkPreflight(facts, {
     clusterId: cluster?.clusterId ?? "",
     nodeNamesById: new Map(),
     addressPool: cluster?.addressPool ?? options["--address-pool"] ?? DEFAULT_POOL,
-    mesh: {
-      port: Number(options["--mesh-port"] ?? DEFAULT_MESH_PORT),
-      encryption: options["--encryption"] === "off" ? "off" : "wireguard",
-    },
+    mesh: meshOf(plan, request),
     published: new Map(),
-    host: login.host,
-    sshAddress: formatAddress(login),
+    host: address.host,
+    sshAddress: formatAddress(address),
     coordinatorTimeMs: facts.wallMs - clock.aheadMs + primary.clock.aheadMs,
     clockUncertaintyMs: clock.uncertaintyMs + primary.clock.uncertaintyMs,
   });
-  return findings
+}
+
+/** Returns the warnings that may change the user's answer. The join prints the others. */
+export function findWarnings(plan: Plan, request: InitRequest): readonly string[] {
+  return plan.joining.flatMap((host) =>
+    findingsOf(host, plan, request)
+      .filter(({ where }) => where === "ingress")
+      .map(({ message, hint }) => `warning: ${host.target}: ${message}\nhint: ${hint.replaceAll("NODE", nodeNameOf(host, plan.cluster))}`),
+  );
+}
+
+function checkSystem(host: Host, plan: Plan, request: InitRequest): readonly ErrorDetail[] {
+  return findingsOf(host, plan, request)
     .filter(({ isBlocking }) => isBlocking)
     .map(({ where, message, hint }) => ({
       message,
@@ -227,38 +252,4 @@ function checkSystem(
 export function newKeysOf({ hosts }: Plan): readonly KeyToSave[] {
   const keys = hosts.flatMap(({ newKeys }) => newKeys);
   return [...new Map(keys.map((key) => [`${key.file} ${key.knownHostsLine}`, key])).values()];
-}
-
-export function renderPlan(plan: Plan): string {
-  const { hosts, cluster, primary, joining, newStandby } = plan;
-  const rows = hosts.map((host) => {
-    const name = nodeNameOf(host, cluster);
-    const isStandby = host === newStandby || name === cluster?.roles.standby;
-    const steps = [
-      host === primary && cluster === undefined && "install the coordinator",
-      joining.includes(host) && (host.facts.docker.installed ? "join" : "install Docker, join"),
-      host === newStandby && "install the standby",
-    ];
-    const role = isStandby ? "standby, node" : host === primary ? "coordinator, node" : "node";
-    return [host.target, name, role, steps.filter((step) => step !== false).join(", ") || "nothing"];
-  });
-  const lines = [renderTable(["HOST", "NAME", "ROLE", "TO DO"], rows), ""];
-  const keys = newKeysOf(plan);
-  if (keys.length > 0)
-    lines.push(
-      `These host keys are new, and are added to ${[...new Set(keys.map(({ file }) => file))].join(" and ")}.`,
-      "To check one, run this on its host: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub",
-      renderTable(
-        ["HOST", "KEY TYPE", "FINGERPRINT"],
-        keys.map(({ host, type, fingerprint }) => [host, type, fingerprint]),
-      ),
-      "",
-    );
-  if (newStandby !== undefined)
-    lines.push(`As the standby, ${nodeNameOf(newStandby, cluster)} gets all keys of the cluster.`);
-  else if (cluster?.roles.standby === undefined)
-    lines.push(
-      `There is no standby: while ${nodeNameOf(primary, cluster)} is down, containers on other hosts run on, but nothing can change or move.`,
-    );
-  return lines.join("\n");
 }

@@ -24,9 +24,14 @@ import {
 import type { UpFlags } from "../system/unit.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import { inspectHost, type OpenHost } from "./inspect.ts";
-import { findProblems, newKeysOf, type Plan, planInit, renderPlan } from "./plan.ts";
-import { checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
-import { chooseContextName, saveContext, saveHostKeys } from "./user-files.ts";
+import { findProblems, findWarnings, type InitRequest, meshOf, newKeysOf, type Plan, planInit } from "./plan.ts";
+import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
+import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "./user-files.ts";
+import { type AddressChoice, chooseAddresses } from "./addresses.ts";
+import { HOST_PROBES } from "./probes.ts";
+import { renderPlan } from "./render-plan.ts";
+import { udpPortOf } from "../../ssh/bootstrap/network-plan.ts";
+import { sanitize } from "../render/sanitize.ts";
 
 export type InitFlags = SshFlags &
   Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {
@@ -39,9 +44,10 @@ export type InitFlags = SshFlags &
 export async function initCluster(context: CliContext, flags: InitFlags, targets: readonly string[]): Promise<void> {
   const { env } = context;
   const options = checkFlags(context, flags);
-  const plan = await checkHosts(context, flags, targets, options);
+  const { plan, warnings } = await checkHosts(context, flags, targets, options);
   const name = chooseContextName(env, plan, flags.name);
   printResult(context, `${renderPlan(plan)}\nThis machine knows the cluster as the context ${name}.`);
+  for (const line of warnings.flatMap((warning) => warning.split("\n"))) printInfo(context, sanitize(line));
   if (flags.dryRun) return;
   await confirm(context, flags, plan);
 
@@ -54,14 +60,17 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
   const cluster = new ClusterSelection({ contextName: name }, env);
   const inCluster = { ...context, cluster, client: () => client, isCoordinatorLocal: () => false };
   try {
+    await changeAddresses(inCluster, plan);
     await joinNodes(inCluster, plan, flags);
     if (isDetached(context)) return;
     await checkMesh(inCluster, plan);
     await protect(inCluster, plan, flags.noStandby);
     if (isDetached(context)) return;
     const standbys = newStandby === undefined ? [] : [newStandby];
-    saveContext(env, name, standbys, sshFiles);
+    saveContext(env, name, standbys, sshFiles, (await (await client)("GET /v1/version")).clusterId);
     await printSummary(inCluster, plan);
+    const warning = missingCoordinatorWarning(env, name, plan);
+    if (warning !== undefined) printInfo(context, warning);
   } finally {
     // The hints of errors name commands too, which must reach this cluster.
     if ((readContexts(env).current ?? DEFAULT_CONTEXT) !== name)
@@ -98,7 +107,7 @@ async function checkHosts(
   flags: InitFlags,
   targets: readonly string[],
   options: UpFlags,
-): Promise<Plan<OpenHost>> {
+): Promise<{ readonly plan: Plan<OpenHost>; readonly warnings: readonly string[] }> {
   printInfo(context, "checking the hosts …");
   const inspection = {
     context,
@@ -114,24 +123,33 @@ async function checkHosts(
     (one) => findBinary(one, undefined, context.cwd) !== undefined,
   );
   const request = { options, targets, noStandby: flags.noStandby, version: packageJson.version, architectures };
-  const plan = planInit(
+  const draft = planInit(
     results.flatMap((result) => ("error" in result ? [] : [result])),
     request,
   );
+  // Without all hosts, the roles are not certain.
+  const paths = draft?.hosts.length === targets.length ? await checkPaths(context, draft, request) : undefined;
+  const plan = draft && { ...draft, addresses: paths?.addresses ?? draft.addresses };
   const details = [
     ...results.flatMap((result) => ("error" in result ? detailsOf(result) : [])),
     ...(plan === undefined ? [] : findProblems(plan, request)),
+    ...(paths?.problems ?? []),
   ];
-  if (plan !== undefined && details.length === 0) return plan;
+  if (plan !== undefined && details.length === 0) return { plan, warnings: findWarnings(plan, request) };
   throw new DavitError("preflight_failed", "cannot set up the cluster, and no host was changed", {
     details,
     hint: "solve these problems, then run the same command again",
   });
 }
 
+function checkPaths(context: CliContext, plan: Plan<OpenHost>, request: InitRequest): Promise<AddressChoice> {
+  if (plan.hosts.length > 1) printInfo(context, "checking the paths between the hosts …");
+  return chooseAddresses<OpenHost>(plan, udpPortOf(meshOf(plan, request)), HOST_PROBES);
+}
+
 async function confirm(context: CliContext, { yes, acceptHostKey }: InitFlags, plan: Plan): Promise<void> {
   const asksForKeys = !acceptHostKey && newKeysOf(plan).length > 0;
-  const asksForPlan = !yes && (plan.joining.length > 0 || plan.newStandby !== undefined);
+  const asksForPlan = !yes && (plan.joining.length > 0 || plan.addresses.size > 0 || plan.newStandby !== undefined);
   if (!asksForKeys && !asksForPlan) return;
   const question = asksForKeys ? "Accept these host keys, and continue?" : "Continue?";
   const hint = `check the plan, then add${asksForPlan ? " --yes" : ""}${asksForKeys ? " --accept-host-key" : ""}`;

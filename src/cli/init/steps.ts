@@ -22,7 +22,7 @@ import { uploadOtherArchitectures } from "../system/upgrade.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import { inspectCoordinator } from "../upgrade/coordinator-host.ts";
 import type { OpenHost } from "./inspect.ts";
-import { nodeNameOf, type Plan } from "./plan.ts";
+import { nodeNameOf, nodeOf, type Plan } from "./plan.ts";
 
 /** Enough for an installation on a slow host, that of Docker included. */
 const INSTALL_TIMEOUT_MS = 600_000;
@@ -59,14 +59,26 @@ export async function installCoordinator(
   });
 }
 
+/** Corrects the nodes whose hosts have got another address or SSH port. */
+export async function changeAddresses(context: CliContext, { hosts, cluster, addresses }: Plan): Promise<void> {
+  const client = await context.client();
+  for (const host of hosts) {
+    const [node, address] = [nodeOf(host, cluster), addresses.get(host.target)];
+    if (node === undefined || address === undefined) continue;
+    const changed = await client("PATCH /v1/nodes/{ref}", { ref: node.id, body: { address } });
+    printInfo(context, `${host.target}  address: ${node.name} is now at ${changed.address}, not ${node.address}`);
+  }
+}
+
 export async function joinNodes(context: CliContext, plan: Plan<OpenHost>, flags: SshFlags): Promise<void> {
-  const { primary, hosts, joining } = plan;
+  const { primary, hosts, joining, addresses } = plan;
   const client = await context.client();
   await waitForOperation(context, {
     operation: "the join",
     progressCommand: "davit node ls",
     read: () => client("GET /v1/joins"),
-    isDone: (joins) => !joins.some((join) => hosts.some(({ login }) => hasAddress(join, login))),
+    isDone: (joins) =>
+      !joins.some((join) => hosts.some(({ target, login }) => hasAddress(join, addresses.get(target) ?? login))),
     describe: () => "waiting for the joins of an earlier command …",
     timeoutMs: INSTALL_TIMEOUT_MS,
   });
@@ -84,7 +96,12 @@ export async function joinNodes(context: CliContext, plan: Plan<OpenHost>, flags
   const { failures } = await joinHosts(
     context,
     joinFlags,
-    new Map(joining.map((host) => [host.target, host.sudoPassword])),
+    new Map(
+      joining.map(({ target, sudoPassword, hostKey }) => {
+        const address = addresses.get(target);
+        return [target, { sudoPassword, server: address && { address, hostKey } }];
+      }),
+    ),
   );
   if (failures.length === 0 || isDetached(context)) return;
   const failed = failures.map(({ target }) => target).join(", ");

@@ -29,7 +29,9 @@ import {
 } from "./replace.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 import { UserKeys } from "./user-keys.ts";
-import { isLoopback } from "../../ssh/target.ts";
+import { isLoopback, type SshServer } from "../../ssh/target.ts";
+import { atServer, joinAtAnyAddress } from "./private-address.ts";
+import { isPrivateIpv4 } from "../../core/model/ip-address.ts";
 
 export type SshFlags = {
   readonly identity?: readonly string[];
@@ -94,7 +96,7 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
   const targets = [...new Set(hostArgs)];
   checkFlags(flags, targets.length);
   const sudoPassword = await readSudoPassword(this, flags);
-  const hosts = new Map(targets.map((target) => [target, sudoPassword]));
+  const hosts = new Map(targets.map((target) => [target, { sudoPassword }]));
   const results = await joinHosts(this, flags, hosts);
   const { joinedNodes, failures, namesWithoutNetwork, hasReplaced, wereKeysRejected } = results;
   const stateOf = ({ name, presence }: NodeView): string =>
@@ -122,11 +124,14 @@ type JoinResults = {
   readonly wereKeysRejected: boolean;
 };
 
-/** Joins all hosts at once. `hosts` maps each one to its sudo password. After Ctrl-C, it sets the exit code. */
+/** `server` is where the coordinator reaches the host, if not by the user's way. */
+type HostAccess = { readonly sudoPassword?: string | undefined; readonly server?: SshServer | undefined };
+
+/** Joins all hosts at once. After Ctrl-C, it sets the exit code. */
 export async function joinHosts(
   context: CliContext,
   flags: JoinFlags,
-  hosts: ReadonlyMap<string, string | undefined>,
+  hosts: ReadonlyMap<string, HostAccess>,
 ): Promise<JoinResults> {
   const targets = [...hosts.keys()];
   const meshEndpoint = flags.endpoint === undefined ? undefined : parseMeshEndpoint(flags.endpoint);
@@ -157,9 +162,7 @@ export async function joinHosts(
     replacedNames: new Set<string>(),
     namesWithoutNetwork: new Set<string>(),
   };
-  const results = await Promise.allSettled(
-    targets.map((target) => joinHost({ ...job, sudoPassword: hosts.get(target) }, target)),
-  );
+  const results = await Promise.allSettled(targets.map((target) => joinHost({ ...job, ...hosts.get(target) }, target)));
   printer.clearLiveLines();
   removeInterruptListener();
   if (abortController.signal.aborted) {
@@ -183,13 +186,12 @@ function checkFlags(flags: Flags, hostCount: number): void {
     throw new DavitError("invalid_input", "--endpoint cannot be combined with --edge: an edge node needs no open port");
 }
 
-type JoinJob = {
+type JoinJob = HostAccess & {
   readonly context: CliContext;
   readonly flags: JoinFlags;
   readonly userKeys: UserKeys;
   readonly labels: Readonly<Record<string, string>>;
   readonly meshEndpoint: MeshEndpoint | undefined;
-  readonly sudoPassword: string | undefined;
   readonly printer: JoinProgressPrinter;
   readonly prompts: JoinPrompts;
   readonly hostKeys: HostKeyPrompt;
@@ -213,7 +215,7 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
     const nodes = job.flags.edge ? [] : await client("GET /v1/nodes");
     // Devices in different sites can have the same address.
     const existingMember = nodes.find(
-      (node) => node.edge === undefined && node.presence === "ready" && hasAddress(node, access),
+      (node) => node.edge === undefined && node.presence === "ready" && hasAddress(node, job.server?.address ?? access),
     );
     if (existingMember !== undefined) return reportExistingMember(job, target, existingMember);
     for (let request = await withReplacement(job, target, nodes, buildJoinRequest(job, access), lockedKeys); ;) {
@@ -294,16 +296,18 @@ async function attemptJoin(
 ): Promise<NodeView> {
   const { resolveOptionsOf, resolveRoute } = await import("../../ssh/config/resolve.ts");
   const route = resolveRoute(target, resolveOptionsOf(context.env, sshFilesOf(flags)));
-  if (!flags.edge)
-    return await userKeys.use(request, async (login) => (await context.client()).join(login, report, signal), route);
-  const { addEdgeNode } = await import("./add-edge.ts");
-  return await addEdgeNode(context, {
-    request,
-    route,
-    askPassphrase: prompts.askPassphrase,
-    site: flags.site,
-    report,
-    signal,
+  const { askPassphrase } = prompts;
+  if (flags.edge) {
+    const { addEdgeNode } = await import("./add-edge.ts");
+    return await addEdgeNode(context, { request, route, askPassphrase, site: flags.site, report, signal });
+  }
+  const join = (attempt: JoinRequest): Promise<NodeView> =>
+    userKeys.use(attempt, async (login) => (await context.client()).join(login, report, signal), route);
+  if (context.isCoordinatorLocal()) return await join(request);
+  const { userLoginsOf } = await import("../../ssh/user-logins.ts");
+  return await joinAtAnyAddress(request, join, () => {
+    report({ step: "connect", state: "started", message: "look for a private address", elapsedMs: 0 });
+    return userLoginsOf(context.env).connect(route, { ...request, askPassphrase });
   });
 }
 
@@ -325,8 +329,8 @@ function buildJoinRequest(
   job: JoinJob,
   access: Omit<ResolvedTarget, "lockedKeys" | "skippedKeyMessages">,
 ): JoinRequest {
-  const { flags, labels, meshEndpoint, sudoPassword } = job;
-  return {
+  const { flags, labels, meshEndpoint, sudoPassword, server } = job;
+  const request = {
     ...access,
     labels,
     acceptNewHostKey: flags.acceptHostKey,
@@ -335,6 +339,7 @@ function buildJoinRequest(
     ...optionalField("sudoPassword", sudoPassword),
     ...(flags.takeOver ? { takeOver: true } : {}),
   };
+  return server === undefined ? request : atServer(request, server);
 }
 
 /**
@@ -379,8 +384,11 @@ async function findExistingMember(
   const name = error.details[0]?.node;
   const node = name === undefined ? undefined : await client("GET /v1/nodes/{ref}", { ref: name });
   // If the node is registered with a different address, the user must decide which address is right. A loopback address
-  // is an exception: such a host is registered with its real address.
-  if (node === undefined || !(hasAddress(node, request) || isLoopback(request.host))) return undefined;
+  // is an exception: such a host is registered with its real address. So is the public address of a working node.
+  if (node === undefined) return undefined;
+  const isPublicAddress =
+    node.presence === "ready" && isPrivateIpv4(parseMeshEndpoint(node.address).host) && !isPrivateIpv4(request.host);
+  if (!(hasAddress(node, request) || isLoopback(request.host) || isPublicAddress)) return undefined;
   if (node.presence !== "lost") return node;
   throw new DavitError("unavailable", `the host is already node ${node.name}, but that node is lost: ${node.message}`, {
     hint: "davit status shows what to do",

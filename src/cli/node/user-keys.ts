@@ -67,9 +67,7 @@ export class UserKeys {
     }
     try {
       if (canAuthorizeKey) {
-        // The coordinator may use another address than this machine.
-        const knownHosts = request.host === route.target.host ? request.knownHosts : undefined;
-        const options = { ...request, knownHosts, askPassphrase: this.#prompts.askPassphrase };
+        const options = { ...request, askPassphrase: this.#prompts.askPassphrase };
         const connection = await logins.connect(route, options).catch(() => undefined);
         return await (await import("../../ssh/temporary-key.ts")).withTemporaryKey(connection, request, send);
       }

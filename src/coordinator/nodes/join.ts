@@ -146,24 +146,16 @@ export class NodeJoiner {
     actor: string,
   ): Promise<NodeId> {
     const { queue, clock, random, handshakeLimits, issuerKeys, clusterKey, binaryFor } = this.#input;
-    const cluster = clusterOf(queue.state);
     const id = idFromBytes<"node">(random.bytes(ID_BYTES));
     const startedMs = clock.bootMs();
     const { name: _name, labels: _labels, meshEndpoint, ...access } = request;
     const replaced = attempt.replacement?.node;
     const outcome = await joinHost({
       request: access,
-      clusterId: cluster.id,
+      ...clusterFactsOf(queue.state),
       nodeId: id,
       chooseNodeName: (hostName) => (attempt.name = this.#reserveName(request.name ?? hostName, replaced)),
-      addressPool: cluster.addressPool,
-      mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
-      servicesByPublishedPort: servicesByPublishedPort(queue.state),
       ...(meshEndpoint === undefined ? {} : { meshHost: meshEndpoint.host }),
-      ipv6NodeNames: mainSiteNodes(queue.state)
-        .filter(hasIpv6Endpoint)
-        .map(({ name }) => name),
-      nodeNamesById: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
       connectedNodes: this.#snapshotConnections(),
       onHostKey: (key) => (attempt.hostKey = key),
       checkCanJoin: (hostKey) => checkIsNewHost(queue.state, { address: request, hostKey }, replaced?.id),
@@ -335,6 +327,25 @@ export class NodeJoiner {
     this.#reservedNames.add(name);
     return name;
   }
+}
+
+function clusterFactsOf(
+  state: State,
+): Pick<
+  JoinInput,
+  "clusterId" | "addressPool" | "mesh" | "servicesByPublishedPort" | "ipv6NodeNames" | "nodeNamesById"
+> {
+  const cluster = clusterOf(state);
+  return {
+    clusterId: cluster.id,
+    addressPool: cluster.addressPool,
+    mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
+    servicesByPublishedPort: servicesByPublishedPort(state),
+    ipv6NodeNames: mainSiteNodes(state)
+      .filter(hasIpv6Endpoint)
+      .map(({ name }) => name),
+    nodeNamesById: new Map([...state.node.values()].map((node) => [node.id as string, node.name])),
+  };
 }
 
 function throwIfStopped(signal: AbortSignal, { host }: JoinRequest): void {

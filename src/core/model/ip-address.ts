@@ -79,6 +79,11 @@ export function isHugePublicNetwork(text: string): boolean {
   return prefixLength < 16 && !(prefixLength >= 6 && overlaps(text, "fc00::/6"));
 }
 
+/** Whether the text is an IPv4 address of RFC 1918. */
+export function isPrivateIpv4(text: string): boolean {
+  return ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"].some((network) => overlaps(text, network));
+}
+
 /** Whether two networks or addresses have an address in common. Invalid text overlaps nothing. */
 export function overlaps(left: string, right: string): boolean {
   const [a, b] = [parseNetwork(left), parseNetwork(right)];

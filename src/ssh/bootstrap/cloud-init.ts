@@ -4,6 +4,7 @@
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { scriptArgv } from "../script.ts";
 import waitScript from "../scripts/wait-for-cloud-init.sh" with { type: "text" };
+import { isLoopback } from "../target.ts";
 
 /** Enough for an upgrade of all packages. Two stages run after the start of the SSH server. */
 const MAX_STAGE_MINUTES = 5;
@@ -12,9 +13,12 @@ const TIMEOUT_MS = (2 * MAX_STAGE_MINUTES + 1) * 60_000;
 /** Calls `onWait` repeatedly while it waits. */
 export async function waitForCloudInit(
   shell: HostCommands,
+  host: string,
   onWait: (message: string) => void,
   folder = "/run/cloud-init",
 ): Promise<void> {
+  // A host that adds itself may be doing so from cloud-init.
+  if (isLoopback(host)) return;
   await shell.exec(scriptArgv("davit-cloud-init", waitScript, folder, String(MAX_STAGE_MINUTES)), {
     timeoutMs: TIMEOUT_MS,
     onOutput: (text) => {

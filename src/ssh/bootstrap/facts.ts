@@ -43,6 +43,8 @@ export type HostFacts = {
   readonly networks: readonly { readonly interfaceName: string; readonly cidr: string }[];
   /** The source address of the host's default route. Empty if it has none. */
   readonly defaultRouteAddress: string;
+  /** Those of `networks` that are the host's own addresses. */
+  readonly addresses: HostFacts["networks"];
   /** The host's lasting IPv6 addresses, in the form of `networks`. */
   readonly ipv6Networks: HostFacts["networks"];
   readonly packageManager: "apt" | "dnf" | undefined;
@@ -128,6 +130,7 @@ export function parseFacts(output: string): HostFacts {
     listeningPorts: parseListening(lines("listening")),
     webServers: lines("web-servers").map(parseWebServer),
     networks: [...lines("addresses"), ...lines("routes")].map(parseNetwork),
+    addresses: lines("addresses").map(parseNetwork),
     ipv6Networks: lines("ipv6-addresses").map(parseNetwork),
     defaultRouteAddress: text("own-address"),
     packageManager: packageManagers.includes("apt-get") ? "apt" : packageManagers.includes("dnf") ? "dnf" : undefined,

@@ -164,8 +164,7 @@ function preflightStep(
   const host = input.meshHost ?? request.host;
   return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
-    // A host that adds itself may be doing so from cloud-init.
-    if (root.problems.length === 0 && !isLoopback(request.host)) await waitForCloudInit(root.shell, reportProgress);
+    if (root.problems.length === 0) await waitForCloudInit(root.shell, request.host, reportProgress);
     const { value, message } = await checkHost(steps, reportProgress, {
       shell: root.shell,
       context: {

@@ -66,6 +66,11 @@ export const FIREWALL_RULE_NAME = "davit-mesh";
 /** The cluster-wide settings for connections between nodes. */
 export type MeshSettings = { readonly port: number; readonly encryption: "wireguard" | "off" };
 
+/** Without encryption, nodes send VXLAN packets to each other directly. */
+export function udpPortOf({ encryption, port }: MeshSettings): number {
+  return encryption === "wireguard" ? port : TUNNEL_PORT;
+}
+
 export type FirewallPlan = {
   readonly firewall: "ufw" | "firewalld" | "iptables";
   /** A description of the rules, for the user. */
@@ -82,8 +87,7 @@ export type FirewallPlan = {
  * undefined if no firewall is active.
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
-  // Without encryption, nodes send VXLAN packets to each other directly.
-  const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;
+  const port = udpPortOf(mesh);
   const description = `port ${port}/udp for the mesh, all traffic on the mesh interfaces, and DNS (port 53) for containers`;
   if (facts.firewalls.includes("ufw")) {
     const comment = ["comment", FIREWALL_RULE_NAME];

@@ -1,10 +1,12 @@
-// Chooses the address to store when a host joins the cluster and the user entered that host as localhost. A loopback
-// address works only on that host. Other nodes would connect to themselves, and so would a coordinator that is restored
-// on another machine.
+// Finds the addresses at which other hosts may reach a host, where the one that the user has entered does not serve. A
+// loopback address works only on that host: other nodes would connect to themselves, and so would a restored
+// coordinator. A public address may be open only to the user's own machine.
 
 import type { HostFacts } from "./facts.ts";
 import { DAVIT_INTERFACES } from "./leftovers.ts";
 import type { StepOutcome } from "./steps.ts";
+import { isPrivateIpv4, overlaps } from "../../core/model/ip-address.ts";
+import type { SshAddress } from "../../core/model/records.ts";
 
 /** `host` is for SSH. `meshHost` is set if other nodes need a different address. */
 export type ChosenAddress = { readonly host: string; readonly meshHost?: string };
@@ -38,7 +40,25 @@ export function ownAddressOf(facts: HostFacts): string | undefined {
   );
 }
 
+/**
+ * Returns where other hosts of a private network may reach this host's SSH server. `loginPort` may be a forwarded port.
+ * A VPN is left out, so that the cluster does not depend on it unasked, and so is an address that moves between hosts,
+ * which follows the first one of its network.
+ */
+export function privateAddressesOf({ addresses, sshd }: HostFacts, loginPort: number): readonly SshAddress[] {
+  const ports = (sshd["port"] ?? []).map(Number);
+  const port = ports.includes(loginPort) ? loginPort : (ports[0] ?? loginPort);
+  return addresses
+    .filter(({ interfaceName }) => isExternal(interfaceName) && !/^(wg|tun|tap|zt|tailscale)/.test(interfaceName))
+    .filter(({ cidr }, index, all) => !all.slice(0, index).some((earlier) => overlaps(earlier.cidr, cidr)))
+    .map(({ cidr }) => ({ host: cidr.split("/")[0] ?? "", port }))
+    .filter(({ host }) => isPrivateIpv4(host));
+}
+
 function firstExternalAddress(networks: HostFacts["networks"]): string | undefined {
-  const isExternal = (link: string): boolean => !DAVIT_INTERFACES.has(link) && !/^(lo$|docker|br-|virbr)/.test(link);
   return networks.find(({ interfaceName }) => isExternal(interfaceName))?.cidr.split("/")[0];
+}
+
+function isExternal(link: string): boolean {
+  return !DAVIT_INTERFACES.has(link) && !/^(lo$|docker|br-|virbr|lx[cd]br|incusbr|podman|cni)/.test(link);
 }

@@ -14,6 +14,7 @@ import { runBlock } from "../tutorial/reader-shell.ts";
 
 const HOSTS = ["n1", "n2", "n3"];
 const AGREED = ["--yes", "--accept-host-key"];
+const DENY_FILE = "/etc/ssh/sshd_config.d/deny.conf";
 const lab = testLab();
 const cluster = pairClusterOf(lab, HOSTS, "");
 let laptop: Laptop;
@@ -73,8 +74,16 @@ test("--yes accepts no host key, and --dry-run changes nothing", async () => {
   expect([".ssh", ".config"].filter((name) => existsSync(join(laptop.home, name)))).toEqual([]);
 });
 
-test("runs that are stopped after the upload, after the installation and in the joins leave one coordinator", async () => {
+test("if the coordinator's host cannot reach a host, the error names both ends and the port, and no host is changed", async () => {
   await lab.cut("n1", "n3");
+  const error = await failingInit();
+  await lab.heal();
+  expect(error).toContain(`${logins[2]}: ${logins[0]} cannot reach its SSH server: TCP port 22 is closed`);
+  expect(hostsWith(AGENT_BINARY)).toEqual([]);
+});
+
+test("runs that are stopped after the upload, after the installation and in the joins leave one coordinator", async () => {
+  await lab.on("n3", `echo "DenyUsers admin@${lab.ip("n1")}" >${DENY_FILE} && systemctl reload ssh`);
   for (const host of ["n2", "n3"]) await lab.copy(BINARY, host, AGENT_BINARY);
   await stopInitAt("uploaded", "kill");
   await stopInitAt("coordinator: ", "kill");
@@ -83,9 +92,9 @@ test("runs that are stopped after the upload, after the installation and in the 
   expect(hostsWith(INSTALLED_DATA_DIR)).toEqual(["n1"]);
 });
 
-test("if the coordinator cannot reach a host, the others join and the error names both ends", async () => {
+test("if the coordinator cannot log in to a host, the others join and the error names both ends", async () => {
   const error = await failingInit();
-  await lab.heal();
+  await lab.on("n3", `rm ${DENY_FILE} && systemctl reload ssh`);
   expect(error).toContain(`the coordinator on ${lab.ip("n1")} could not add ${logins[2]}\n`);
   expect(((await read(laptop, "node")) as NodeView[]).map(({ name }) => name)).toEqual(["n1", "n2"]);
 });
