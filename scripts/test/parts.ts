@@ -87,6 +87,7 @@ export const PARTS: readonly Part[] = [
   lab("database-backups", "long-lab", "test/lab/long/database-backups.*"),
   lab("extended", "long-lab", "test/lab/extended/*"),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
+  lab("rented", "tutorial", "test/lab/tutorial/rented.*"),
   lab("bad-days", "tutorial", "test/lab/tutorial/bad-days.*"),
   program("demo", "bun scripts/demo.ts --once", { needs: "lab" }),
   lab("standby", "standby", "test/lab/standby/*"),

@@ -17,9 +17,10 @@ const WAITING_FILES = [
   "packages",
   "placement",
   "port-80-taken",
+  "rate-limit",
   "replica-volumes",
   "site-outage",
-  "ssh-join",
+  "ssh-{changes,join}",
   "volume*",
 ].map((name) => `test/lab/{long,extended}/${name}.test.ts`);
 const LAB_COUNT = 3;

@@ -1,84 +1,18 @@
-// Runs the commands of docs/tutorial.md as they are printed, on three bare hosts, as a user with sudo whose key is
-// only in an ssh-agent. Only the first block differs: the reader puts their own addresses there.
-// The lab's registry stands in for Docker Hub, with Debian's PostgreSQL and the Bun that runs this test.
+// Runs the tutorial on three bare hosts.
 
-import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
-import { BINARY, cleanLab } from "../cluster.ts";
+import { expect, test } from "vitest";
 import { testLab } from "../lab.ts";
-import { allowOnlySudoUser, type Laptop, openLaptop } from "../laptop.ts";
-import { pushPostgres } from "../postgres-image.ts";
-import { pushBun } from "./bun-image.ts";
-import { runBlock } from "./reader-shell.ts";
-import { readSteps } from "./steps.ts";
-
-const ROOT = join(import.meta.dirname, "../../..");
-const HOSTS = ["n1", "n2", "n3"];
-const [settings, ...steps] = readSteps(readFileSync(join(ROOT, "docs/tutorial.md"), "utf8"));
+import { allowOnlySudoUser } from "../laptop.ts";
+import { followTutorial, HOSTS } from "./follow-tutorial.ts";
 
 const lab = testLab();
-let laptop: Laptop;
-const notifications: string[] = [];
-let ntfy: Bun.Server<undefined> | undefined;
 
-beforeAll(async () => {
-  await cleanLab(lab);
-  await lab.up(0, "bare");
-  await lab.registryUp();
-  // This image requires a password, but does not give it to the database's user.
-  const variables = ["POSTGRES_HOST_AUTH_METHOD=trust"];
-  await pushPostgres(lab, { repository: "library/postgres", tag: "17", port: 5432, variables });
-  await pushBun(lab, "oven/bun:1");
+async function start() {
   await lab.up(HOSTS.length, "bare");
-  const mirror = JSON.stringify({ "registry-mirrors": [`https://${lab.registry}`] });
-  for (const host of HOSTS) {
-    await lab.on(host, `mkdir -p /etc/docker && echo '${mirror}' >/etc/docker/daemon.json`);
-    await allowOnlySudoUser(lab, host);
-  }
-  ntfy = Bun.serve({
-    hostname: lab.gateway,
-    port: 0,
-    async fetch(request) {
-      notifications.push(await request.text());
-      return Response.json({});
-    },
-  });
-  laptop = await openLaptop(lab);
-  mkdirSync(join(laptop.home, "bin"));
-  symlinkSync(BINARY, join(laptop.home, "bin/davit"));
-});
-afterAll(async () => {
-  await ntfy?.stop(true);
-  laptop.close();
-  await lab.down();
-});
+  for (const host of HOSTS) await allowOnlySudoUser(lab, host);
+  return HOSTS.map((host) => lab.ip(host));
+}
 
 test("every command of the tutorial succeeds on three hosts, and prints what the tutorial shows", async () => {
-  const { home, agentSocket } = laptop;
-  const ownValues = {
-    LOGIN: "admin",
-    ...Object.fromEntries(HOSTS.map((host, at) => [`HOST${at + 1}`, lab.ip(host)])),
-    NAME2: "n2",
-    NAME3: "n3",
-    NTFY_URL: `${ntfy?.url.href}guestbook`,
-  };
-  expect(settings?.commands.match(/\w+(?==)/g)).toEqual(Object.keys(ownValues));
-  const shell = {
-    home,
-    cwd: home,
-    env: { ...ownValues, SSH_AUTH_SOCK: agentSocket, PATH: `${home}/bin:/usr/sbin:/usr/bin:/sbin:/bin` },
-  };
-
-  for (const { section, commands, output: shownOutput = "" } of steps) {
-    const { exitCode, output } = await runBlock(shell, commands);
-    console.log(`--- ${section}\n${commands}---\n${output}`);
-    expect(exitCode, `${section}:\n${commands}\n${output}`).toBe(0);
-    expect(output.slice(output.length - shownOutput.length), section).toBe(shownOutput);
-  }
-
-  expect(notifications.join()).toContain("This channel works");
-  const { output } = await runBlock(shell, "davit standby ls --json");
-  expect(JSON.parse(output)).toMatchObject({ primary: "n2", standby: "n1" });
-  for (const host of HOSTS) expect(await lab.containers(host, "davit.stack=guestbook")).toEqual([]);
+  expect(await followTutorial(lab, { start })).toContain("The cluster is ready");
 });
