@@ -51,6 +51,7 @@ import { watchHandlers } from "./watch.ts";
 import { ipv6Handlers } from "./ipv6.ts";
 import { logRetentionHandlers } from "./logs/log-retention.ts";
 import { PERSON_HEADER } from "../contract/constants.ts";
+import { UploadSpace } from "./upload-space.ts";
 
 const SOCKET_OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
 /** Paths that need no token. They reveal no cluster data. */
@@ -72,6 +73,7 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
     backend,
     options,
     streams,
+    uploadSpace: new UploadSpace(backend, options.log),
     uploads: new UploadQuotas(backend, streams, options),
     nodeQueries: new NodeQueries(streams),
     nodeStreamLimits: new NodeStreamLimits(),

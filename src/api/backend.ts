@@ -151,6 +151,8 @@ export interface Backend {
   inspectImage(node: NodeId, request: InspectImageRequest): Promise<InspectImageResponse>;
   /** Makes a node ask the image's registry for its digest. Rejects with `not_found` if its agent is too old. */
   resolveImage(node: NodeId, image: string): Promise<ResolveImageResponse>;
+  /** Makes a node remove the images that it does not need now and can fetch again. */
+  evictImages(node: NodeId): Promise<void>;
   /** Makes some nodes try a login at its registry. */
   checkLogin(request: CheckLoginRequest): Promise<LoginCheck>;
   /** Stores the layers of images that were pushed to the cluster. */

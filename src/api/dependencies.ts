@@ -13,6 +13,7 @@ import type { NodeQueries } from "./node-queries.ts";
 import type { OpenStreams } from "./open-streams.ts";
 import type { RequestBodyReader } from "./request-body.ts";
 import type { UploadQuotas } from "./upload-quotas.ts";
+import type { UploadSpace } from "./upload-space.ts";
 
 export type ApiOptions = {
   /** The version that the API reports. Default: the version in package.json. */
@@ -33,6 +34,7 @@ export type ApiDependencies = {
   readonly options: ApiOptions;
   readonly streams: OpenStreams;
   readonly uploads: UploadQuotas;
+  readonly uploadSpace: UploadSpace;
   readonly nodeQueries: NodeQueries;
   readonly nodeStreamLimits: NodeStreamLimits;
   readonly bodyReader: RequestBodyReader;

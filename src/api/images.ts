@@ -1,17 +1,17 @@
 // Handles the API endpoints for images that are stored in the cluster, and builds their views. Uploaded layers are
 // streamed to disk to keep memory use low.
 
-import { confinementOfScopes } from "../auth/roles.ts";
+import { confinementOfScopes, isAllowed } from "../auth/roles.ts";
 import type { ImageView } from "../contract/images.ts";
 import type * as contract from "../contract/images.ts";
 import { validateStackName } from "../core/commands/checks/check-spec.ts";
 import { throwIfInvalid } from "../core/commands/checks/validation-error.ts";
 import { addImage, imageUserFinder, removeImage } from "../core/commands/images.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { blobsOf, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
+import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
+import { blobsOf, type ImageBlob, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
 import { optionalField } from "../core/model/optional-field.ts";
 import { hasAllBlobs, readImageContent } from "../images/config.ts";
-import { decompressed, withIdleTimeout } from "../images/streams.ts";
+import { type ByteStream, decompressed, withIdleTimeout } from "../images/streams.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
@@ -24,7 +24,7 @@ import { toIsoTime } from "./view-helpers.ts";
 const UPLOAD_IDLE_TIMEOUT_MS = 30_000;
 
 export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> {
-  const { backend, uploads, nodeQueries } = deps;
+  const { backend, uploads, uploadSpace, nodeQueries } = deps;
   const { blobs } = backend;
   const sortedViews = (images: readonly StoredImage[]): Promise<readonly ImageView[]> => {
     const usersOf = imageUserFinder(backend.world().state);
@@ -54,19 +54,21 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         throw new DavitError("too_large", `the layer is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
       const blob = { digest, sizeBytes: size };
       const bytes = deps.streams.whileAuthorized(actor, readUploadBody(deps, c.req.raw));
-      await uploads.run(actor, blob, () => blobs.receive(blob, offset, bytes, actor.id));
+      await uploads.run(actor, blob, () => receiveBlob(deps, actor, blob, offset, bytes));
       // Copy the layer to the standby coordinator now, not when the image is added. Copying can be slow, and clients
       // set a timeout on the request that adds an image, but none on uploads.
-      if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([blob]);
+      if ((await blobs.sizeOf(digest)) === size) await uploadSpace.copyToStandby(actor, [blob]);
       return undefined;
     },
     "POST /v1/images": async ({ body, actor }) => {
       requirePushAccess(deps, actor, body.stack);
       const content = await readImageContent(blobs, body.config);
-      await backend.standby.copyLayers(blobsOf(content));
+      await uploadSpace.copyToStandby(actor, blobsOf(content));
       const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
       await uploads.finishPush(actor, blobsOf(content));
-      return await imageView(backend, result, imageUserFinder(backend.world().state));
+      const view = await imageView(backend, result, imageUserFinder(backend.world().state));
+      const notes = uploadSpace.takeNotes(actor);
+      return notes.length === 0 ? view : { ...view, notes };
     },
     "DELETE /v1/images/{name}": async ({ params, query, actor }) => {
       requireStackAccess(deps, actor, "image.remove", query.stack, imageStackHint);
@@ -75,6 +77,27 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       );
     },
   };
+}
+
+async function receiveBlob(
+  { backend, uploadSpace }: ApiDependencies,
+  actor: Actor,
+  blob: ImageBlob,
+  offset: number,
+  bytes: ByteStream,
+): Promise<void> {
+  try {
+    await backend.blobs.receive(blob, offset, bytes, actor.id, (needed) => uploadSpace.makeRoom(actor, needed));
+  } catch (cause) {
+    if (!(cause instanceof DiskFullError)) throw cause;
+    // Images may have gone for the earlier layers of this push.
+    const message = [cause.message, ...uploadSpace.takeNotes(actor)].join("; ");
+    const isLimited = !isAllowed(actor.scopes, "api:deploy");
+    const hint = isLimited
+      ? "this token cannot displace the old images of other stacks. Ask an admin to push the image, or to free space on that disk"
+      : cause.hint;
+    throw new DiskFullError(message, { ...optionalField("hint", hint), cause });
+  }
 }
 
 function requirePushAccess(deps: ApiDependencies, actor: Actor, stack: string | undefined): void {

@@ -18,6 +18,7 @@ import type * as contract from "../contract/rollouts.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { serviceView, summarizeService } from "./service-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
+import { removedNeedOf } from "../core/facts/removed-needs.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -70,6 +71,7 @@ function rolloutDetailView({ state }: World, service: Service): RolloutDetailVie
     replacedVersion === undefined ? versions[index - 1] : versions.find(({ version }) => version === replacedVersion);
   const views = versions.map((version, index) => ({
     ...versionView(service, version, replacedBy(version, index)),
+    ...optionalField("lacks", describeRemovedNeed(state, version)),
     running: runningTasks.filter(({ specVersion }) => specVersion === version.version).length,
   }));
   return {
@@ -122,6 +124,11 @@ function progressOf({ progress, state }: Rollout): RolloutView["progress"] {
   if (progress === undefined || progress.total === 0 || state === "completed" || state === "rolled_back")
     return undefined;
   return { done: progress.done, of: progress.total };
+}
+
+function describeRemovedNeed(state: State, version: ServiceVersion): string | undefined {
+  const need = removedNeedOf(state, version);
+  return need && `${need.kind} ${need.name}`;
 }
 
 function versionView(

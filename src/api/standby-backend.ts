@@ -19,8 +19,13 @@ export interface StandbyBackend {
   checkSwitchover(): void;
   /** Hands over to the standby a moment later, so that the caller can still answer its request. */
   scheduleSwitchover(): void;
-  /** Sends image layers to the standby early, so that the commit that refers to them need not wait. Never rejects. */
-  copyLayers(blobs: readonly ImageBlob[]): Promise<void>;
+  /**
+   * Sends image layers to the standby early, so that the commit that refers to them need not wait. Returns the disk
+   * space that the standby lacks for them, if any. Never rejects.
+   */
+  copyLayers(
+    blobs: readonly ImageBlob[],
+  ): Promise<{ readonly nodeId: string; readonly shortfallBytes: number } | undefined>;
   /** If this dead node has the standby, lets the primary continue alone. Does not call the node. */
   removeIfOn(node: Node, report: (progress: JoinProgress) => void): Promise<void>;
   /** If a user had chosen the old node as the witness, that choice passes to the new one. */

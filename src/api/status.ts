@@ -28,6 +28,7 @@ import { taskView } from "./tasks.ts";
 import { volumeDeletionViews } from "./volumes/volume-views.ts";
 import { volumeViews } from "./volumes/volume-views.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
+import { pushShortfallBytes } from "../core/problems/coordinator.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {
@@ -85,6 +86,7 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     channels: deps.backend.notifications.channels(),
     controllers: deps.backend.controllers(),
     storage: deps.backend.storageStatus(),
+    pushShortfallBytes: pushShortfallBytes(world.state, deps.backend.storageStatus(), deps.backend.nowMs()),
     standby: deps.backend.standby?.view(),
     cluster: findCluster(world.state),
     tokens: [...world.state.userToken.values()],

@@ -150,7 +150,9 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
     version.stable ? "stable" : "",
     outcomeOf(version),
     truncate(describeChanges(version), 60),
-    truncate(version.outcome?.message ?? "", 100),
+    version.lacks === undefined
+      ? truncate(version.outcome?.message ?? "", 100)
+      : `cannot return: its ${version.lacks} was removed`,
   ]);
   return renderTable(
     ["VERSION", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "STABLE", "RESULT", "CHANGES", "MESSAGE"],

@@ -33,6 +33,8 @@ const imageSchema = z
     build: optional(imageBuildSchema),
     /** Names of the services whose current or earlier versions use the image. */
     services: z.array(text),
+    /** Only in the answer to a push: the old images that were removed to make room for it. */
+    notes: optional(z.array(text)),
   })
   .openapi("Image");
 export type ImageView = Infer<typeof imageSchema>;

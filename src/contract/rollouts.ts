@@ -60,6 +60,8 @@ const versionSchema = z.object({
   outcome: optional(z.object({ state: rolloutStateSchema, message: text, at: timestamp })),
   /** Set if a manual or automatic rollback has replaced this version. */
   wasRolledBack: optional(z.literal(true)),
+  /** Set if no rollback can return to this version: what it needs and has been removed, such as "image app:1@0a1b". */
+  lacks: optional(text),
   /** The version that this one replaced, if it is stored. `changes` lists how this version differs from that one. */
   comparedTo: optional(integer),
   changes: z.array(text),

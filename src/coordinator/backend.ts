@@ -53,7 +53,7 @@ export function createBackend(input: BackendInput): Backend {
     controllers: input.controllers,
     dashboardStatusOf: input.dashboardStatusOf,
     ownNodeId: input.ownNodeId,
-    storageStatus: input.storage,
+    storageStatus: () => ({ ...input.storage(), refusedUploadBytes: input.blobs.refusedBytes }),
     joinNode: (...args) => joinNode(input, ...args),
     inviteNode: (request, actor) => input.invitations.invite(request, actor),
     joiningHosts: () => input.joins.joiningHosts(),
@@ -250,8 +250,11 @@ function execQuery({ argv, tty, cols, rows, user, workingDir, env }: TaskExecOpt
   };
 }
 
-function imageCalls(input: BackendInput): Pick<Backend, "inspectImage" | "resolveImage" | "checkLogin"> {
+function imageCalls(
+  input: BackendInput,
+): Pick<Backend, "inspectImage" | "resolveImage" | "evictImages" | "checkLogin"> {
   return {
+    evictImages: async (id) => await input.calls.evictImages(nodeOf(input, id)),
     inspectImage: async (id, request) => await input.calls.inspectImage(nodeOf(input, id), request),
     resolveImage: async (id, image) => await input.calls.resolveImage(nodeOf(input, id), image),
     checkLogin: (request) => checkLogin(input.coordinator.worldOf(input.queue.state), input.calls, request),

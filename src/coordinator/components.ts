@@ -139,7 +139,7 @@ function sharedDependencies({ adapters, options, secretKey, recoveryKey, blobs }
 }
 
 function createCoordinator(
-  { secretKey, queue, epochHistory, epoch, adapters, onFatalError, pair }: ComponentsInput,
+  { secretKey, queue, epochHistory, epoch, adapters, onFatalError, pair, blobs }: ComponentsInput,
   links: ReturnType<typeof openSshConnections>["links"],
   decryptValue: (encrypted: string) => string,
 ): ReturnType<typeof assembleCoordinator> {
@@ -151,6 +151,7 @@ function createCoordinator(
     onFatalError,
     dialer: links,
     confirmPrimary: () => pair.member.confirmPrimary(),
+    hasLayers: (image) => blobs.hasLayersOf(image),
     hasStandby: () => pair.member.hasStandby,
     // A promise that resolves if `davit takeover` has replaced a primary whose last changes this coordinator lacks.
     whenTakeoverLostChanges: pair.member.whenTakeoverLostChanges(),

@@ -17,7 +17,7 @@ import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesBuilder } from "./documents/routes-documents.ts";
 import { secretValueForTasks } from "./documents/secret-values.ts";
-import { configContentForTasks, imagesToKeep, AssignmentDocuments } from "./documents/assignment-documents.ts";
+import { configContentForTasks, AssignmentDocuments } from "./documents/assignment-documents.ts";
 import type { AgentAuth } from "./keys/trust.ts";
 import { PreviewController } from "./scheduler/preview-controller.ts";
 import { MeshConditionController } from "./nodes/mesh-condition-controller.ts";
@@ -36,6 +36,8 @@ import { SessionsController } from "./sessions/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./sessions/sessions.ts";
 import { isSentAsBlob } from "./images/blob-delivery-controller.ts";
 import type { UsageView } from "../contract/usage.ts";
+import { imagesToKeep } from "../core/commands/image-space.ts";
+import type { StoredImage } from "../core/model/image.ts";
 
 export type CoordinatorInput = Adapters & {
   readonly queue: CommitQueue;
@@ -44,6 +46,8 @@ export type CoordinatorInput = Adapters & {
   readonly reconnectPolicy: ReconnectPolicy;
   readonly trust: AgentAuth;
   readonly confirmPrimary?: ConfirmPrimary | undefined;
+  /** Whether this machine has all files of a stored image. */
+  readonly hasLayers?: (image: StoredImage) => boolean;
   readonly hasStandby?: () => boolean;
   readonly decrypt: (encrypted: string) => string;
   /** Called if this coordinator must exit because most agents have accepted another coordinator. */
@@ -356,7 +360,7 @@ export class Coordinator {
         confirmPrimary: this.#input.confirmPrimary,
         log: log.with({ part: "session" }),
         events: this.#sessionEvents(),
-        imagesToKeep: () => imagesToKeep(queue.state),
+        imagesToKeep: () => imagesToKeep(queue.state, (image) => this.#input.hasLayers?.(image) === true),
         configOf: (id, config) => {
           const tasks = [...this.#taskIndex.tasksOf(id)];
           return (

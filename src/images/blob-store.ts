@@ -3,18 +3,18 @@
 // The file gets its final name after its digest is verified and its data is synced to disk. A file's modification time records when an image push last needed that blob.
 
 import { createHash } from "node:crypto";
-import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdir, open, readdir, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
-import { digestHex, type ImageBlob } from "../core/model/image.ts";
+import { blobsOf, digestHex, type ImageBlob, type ImageContent, UPLOAD_RESERVE_BYTES } from "../core/model/image.ts";
 import type { BlobSource } from "./config.ts";
 import { type ByteStream, readRange } from "./streams.ts";
+import { measureDisk } from "../system/disk.ts";
 
 const PARTIAL_SUFFIX = ".part";
 /** How long an interrupted push can be resumed. */
 export const UPLOAD_RETENTION_MS = 24 * 3_600_000;
-/** The reserve: disk space that is kept free for the database, which is on the same disk. */
-const RESERVED_BYTES = 512 * 1024 * 1024;
 /**
  * An upload checks the free space again after this many bytes. Between two checks, even 64 parallel uploads then use at
  * most half of the reserve.
@@ -24,13 +24,39 @@ const SPACE_CHECK_BYTES = 4 * 1024 * 1024;
 /** `offset` is the number of bytes that are already uploaded. */
 export type MissingBlob = { readonly digest: string; readonly offset: number };
 
+/** Tries to free space for the rest of an upload that would be refused. */
+type MakeRoom = (remainingBytes: number) => Promise<void>;
+
+export class NoRoomError extends DiskFullError {
+  readonly shortfallBytes: number;
+
+  constructor(shortfallBytes: number, place: string) {
+    super(`the coordinator needs ${Math.ceil(shortfallBytes / 1024 ** 2)} MiB more free space ${place}`, {
+      hint: "removing the images of old versions would not be enough. Delete other files on that disk, or enlarge it. If davit image ls shows images that no service uses: davit image rm NAME",
+    });
+    this.shortfallBytes = shortfallBytes;
+  }
+}
+
 export class BlobStore implements BlobSource {
   readonly #folder: string;
   /** The paths of the partial files that are being written. */
   readonly #runningUploads = new Set<string>();
+  readonly #measureDisk: typeof measureDisk;
+  #refusedBytes: number | undefined;
 
-  constructor(folder: string) {
+  constructor(folder: string, measure = measureDisk) {
     this.#folder = folder;
+    this.#measureDisk = measure;
+  }
+
+  /** The size of the last upload that found no room, until a push succeeds. */
+  get refusedBytes(): number | undefined {
+    return this.#refusedBytes;
+  }
+
+  hasLayersOf(image: ImageContent): boolean {
+    return blobsOf(image).every(({ digest }) => existsSync(this.#path(digest)));
   }
 
   sizeOf(digest: string): Promise<number | undefined> {
@@ -99,6 +125,7 @@ export class BlobStore implements BlobSource {
    * only while an image uses them.
    */
   async markPushFinished(blobs: readonly ImageBlob[]): Promise<void> {
+    this.#refusedBytes = undefined;
     for (const { digest } of blobs) await this.#touch(digest, 0);
   }
 
@@ -107,18 +134,23 @@ export class BlobStore implements BlobSource {
    * offset, the uploader is already sending the blob, or a resumed upload turns out to have wrong data. `uploader` is an
    * ID that can be part of a file name. A store with only one source needs none.
    */
-  async receive(blob: ImageBlob, offset: number, bytes: ByteStream, uploader?: string): Promise<void> {
+  async receive(
+    blob: ImageBlob,
+    offset: number,
+    bytes: ByteStream,
+    uploader?: string,
+    makeRoom?: MakeRoom,
+  ): Promise<void> {
     const { digest, sizeBytes } = blob;
     const path = this.#partialPath(digest, uploader);
     if (this.#runningUploads.has(path)) throw conflictError(`another upload of ${digest} is under way`);
     this.#runningUploads.add(path);
     try {
-      await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-      await this.#checkFreeSpace(sizeBytes - offset);
-      await this.#append(path, blob, offset, bytes);
+      await this.#checkFreeSpace(sizeBytes - offset, makeRoom);
+      await this.#append(path, blob, offset, bytes, makeRoom);
     } catch (cause) {
       if (cause instanceof DavitError) throw cause;
-      throw new DavitError("storage_failed", `cannot store a layer in ${this.#folder}: ${reasonOf(cause)}`, { cause });
+      throw this.#storageError(cause);
     } finally {
       this.#runningUploads.delete(path);
     }
@@ -126,15 +158,25 @@ export class BlobStore implements BlobSource {
 
   /** Deletes files that no image uses and no recent push relies on. */
   async deleteUnused(isNeeded: (digest: string) => boolean, nowMs: number): Promise<void> {
+    for await (const digest of this.unclaimedFiles(nowMs)) if (!isNeeded(digest)) await this.discard(digest);
+  }
+
+  /** Yields the files that no recent push relies on, named like digests. */
+  async *unclaimedFiles(nowMs: number): AsyncGenerator<string> {
     for (const name of await readdir(this.#folder).catch(() => [])) {
       const path = join(this.#folder, name);
       const { mtimeMs } = await stat(path).catch(() => ({ mtimeMs: nowMs }));
-      if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !this.#runningUploads.has(path) && !isNeeded(`sha256:${name}`))
-        await rm(path, { force: true });
+      if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !this.#runningUploads.has(path)) yield `sha256:${name}`;
     }
   }
 
-  async #append(path: string, { digest, sizeBytes }: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
+  async #append(
+    path: string,
+    { digest, sizeBytes }: ImageBlob,
+    offset: number,
+    bytes: ByteStream,
+    makeRoom: MakeRoom | undefined,
+  ): Promise<void> {
     await using file = await open(path, "a+", 0o600);
     let { size } = await file.stat();
     if (size !== offset) throw conflictError(`the upload of ${digest} continues at byte ${size}, not at ${offset}`);
@@ -143,7 +185,7 @@ export class BlobStore implements BlobSource {
       size += chunk.length;
       if (size > sizeBytes) break;
       if (size - checkedSize > SPACE_CHECK_BYTES) {
-        await this.#checkFreeSpace(sizeBytes - size);
+        await this.#checkFreeSpace(sizeBytes - size, makeRoom);
         checkedSize = size;
       }
       await file.appendFile(chunk);
@@ -169,19 +211,28 @@ export class BlobStore implements BlobSource {
   }
 
   /**
-   * Throws if `remainingBytes` and the reserve do not fit on the disk. For other uploads, only the bytes already
+   * Returns how much space is lacking for `remainingBytes` and the reserve. For other uploads, only the bytes already
    * written count. So a client cannot take space from other clients just by declaring a large size.
    */
-  async #checkFreeSpace(remainingBytes: number): Promise<void> {
-    const { bavail, bsize } = await statfs(this.#folder);
-    const shortfallBytes = RESERVED_BYTES + Math.max(0, remainingBytes) - bavail * bsize;
-    if (shortfallBytes <= 0) return;
-    throw new DiskFullError(
-      `the coordinator needs ${Math.ceil(shortfallBytes / 1024 ** 2)} MiB more free space in ${this.#folder}`,
-      {
-        hint: "free space there, or remove images: davit image ls, davit image rm",
-      },
-    );
+  async shortfallFor(remainingBytes: number): Promise<number> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 }).catch((cause: unknown) => {
+      throw this.#storageError(cause);
+    });
+    const { freeBytes } = await this.#measureDisk(this.#folder);
+    return Math.max(0, UPLOAD_RESERVE_BYTES + Math.max(0, remainingBytes) - freeBytes);
+  }
+
+  async #checkFreeSpace(remainingBytes: number, makeRoom: MakeRoom | undefined): Promise<void> {
+    if ((await this.shortfallFor(remainingBytes)) === 0) return;
+    await makeRoom?.(remainingBytes);
+    const shortfallBytes = await this.shortfallFor(remainingBytes);
+    if (shortfallBytes === 0) return;
+    this.#refusedBytes = remainingBytes;
+    throw new NoRoomError(shortfallBytes, `in ${this.#folder}`);
+  }
+
+  #storageError(cause: unknown): DavitError {
+    return new DavitError("storage_failed", `cannot store a layer in ${this.#folder}: ${reasonOf(cause)}`, { cause });
   }
 
   /** Sets the blob's modification time. Returns false if the blob does not exist. */

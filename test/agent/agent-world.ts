@@ -134,6 +134,7 @@ export class AgentWorld {
   logStore: LogStore | undefined;
   /** Lists the pushed images. Without it the agent reports none. */
   listStoredImages: (() => Promise<readonly string[]>) | undefined;
+  makeRoom: ((isFull?: boolean) => Promise<void>) | undefined;
   #generation = 1;
   readonly #trust: AgentTrust;
   #core: AgentCore | undefined;
@@ -178,6 +179,7 @@ export class AgentWorld {
         verifier: this.#trust.verifier(() => issuerKeys.all),
         signer: this.#trust.signer,
         issuerKeys,
+        makeRoom: this.makeRoom,
         freezer: this.freezer,
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, output: "" } },
         sockets: { listeners: () => this.#readSocketTable(), counters: () => String(this.listeners.length) },

@@ -2,7 +2,12 @@
 
 import { describe, expect, test } from "vitest";
 import type { ResolveImageResponse } from "../../src/core/protocol/image-calls.ts";
-import { ImagePruner, KEEP_UNUSED_MS, selectImagesToPrune } from "../../workers/agent/tasks/image-pruner.ts";
+import {
+  ImagePruner,
+  isSpaceShort,
+  KEEP_UNUSED_MS,
+  selectImagesToPrune,
+} from "../../workers/agent/tasks/image-pruner.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
@@ -117,4 +122,49 @@ describe("a nearly full disk", () => {
   test("the agent does not remove images before their retention time until a coordinator has told the agent which images to keep", async () => {
     expect(await imagesLeft(undefined)).toHaveLength(3);
   });
+});
+
+test("space is short on a small disk long before it is nearly full", () => {
+  const isShort = (free: number, total: number) => isSpaceShort({ free: free * 1024 ** 3, total: total * 1024 ** 3 });
+  expect([isShort(1.5, 4), isShort(2.5, 4), isShort(14, 100), isShort(16, 100)]).toEqual([true, false, true, false]);
+});
+
+test("an old image goes with the stopped container of its task, whose log is saved first", async () => {
+  const [old, previous, running] = ["davit.invalid/app:1", "davit.invalid/app:2", "davit.invalid/app:3"] as const;
+  const world = new AgentWorld([old, previous, running]);
+  const savedImages: string[] = [];
+  world.logStore = { configure: () => undefined, save: async ({ imageId }) => void savedImages.push(imageId) };
+  const { engine, disk, clock, core } = await world.start();
+  const { container } = taskAssignmentOf(1);
+  const tasks = [old, previous, running].map((image, at) =>
+    taskAssignmentOf(at + 1, { container: { ...container, image } }),
+  );
+  await world.assign(...tasks);
+  await world.assign(...tasks.map((task, at) => (at < 2 ? { ...task, desired: "shutdown" as const } : task)));
+  await clock.advance(60_000);
+  const host = { diskSpace: () => ({ free: 1, total: 100 }), resolveImage: async () => ({ reason: "no registry" }) };
+
+  const pruning = new ImagePruner({ engine, disk, clock, core, log: silentLog, ...host }).prune();
+  await clock.advance(1);
+  core.onKeptImages([previous]);
+  await clock.advance(1_000);
+  await pruning;
+
+  expect([...engine.localImages.keys()]).toEqual([previous, running]);
+  expect(savedImages).toEqual([`sha256:${old}`]);
+  expect(core.engineView.containers).toHaveLength(2);
+  expect(world.status(1)?.state).toBe("shutdown");
+});
+
+test("a pull that runs out of space is repeated after room was made, and its task does not fail", async () => {
+  const world = new AgentWorld([]);
+  let hasRoom = false;
+  world.engine.registryImages.add(IMAGE);
+  world.engine.duringPull = async () => {
+    if (!hasRoom) throw new Error("failed to register layer: no space left on device");
+  };
+  world.makeRoom = async (isFull = false) => void (hasRoom = isFull);
+  await world.start();
+  await world.assign(taskAssignmentOf(1));
+  expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
 });

@@ -2,6 +2,8 @@
 // simulates time, the planner and the agents, and advances only when the test runs it. The test sets the responses of
 // nodes and hosts.
 
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
 import { randomBytes } from "node:crypto";
 import { PassThrough, type Duplex } from "node:stream";
 import type { Backend, JoiningHost, TaskLogLine } from "../../src/api/backend.ts";
@@ -52,6 +54,7 @@ const BOOT_ID = "boot";
 
 /** The fake cluster around the coordinator, which a test can inspect and change. */
 class FakeCluster {
+  onEvictImages = (): void => undefined;
   readonly model: WorldModel;
   readonly file = new StoreFile();
   /** IDs of nodes that do not apply new routes. All other nodes have the routes of the newest revision. */
@@ -283,6 +286,7 @@ class FakeCluster {
       },
       calls: {
         inspectImage: async ({ id }, { image }) => this.localImageOf(id, image),
+        evictImages: async () => this.onEvictImages(),
         checkLogin: async (_node, { password }) => {
           if (this.registry === undefined) return { kind: "unknown", reason: "connection refused" };
           return password === (this.registryPassword ?? password)
@@ -376,6 +380,13 @@ export type TestBackend = FakeCluster &
     readonly pair: FakePair;
   };
 
+function bytesIn(folder: string): number {
+  return readdirSync(folder).reduce(
+    (sum, name) => sum + (statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0),
+    0,
+  );
+}
+
 /** Creates a coordinator that has just started for the first time. It has no nodes, unless `existing` has some. */
 export async function createTestBackend(
   imagesFolder = "/dev/null/images",
@@ -438,7 +449,7 @@ export async function createTestBackend(
     controllers: () => [refusals.status(), usage.status()],
     storage: () => storageController.storageStatus(),
     backup: createBackupRunner({ snapshot: copy, secretKey, queue, epochHistory, clock }),
-    blobs: new BlobStore(imagesFolder),
+    blobs: new BlobStore(imagesFolder, async () => ({ ...disk, freeBytes: disk.freeBytes - bytesIn(imagesFolder) })),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     encrypt: (text) => encrypt(secretKey, text),
     encryptSecret: createSecretEncrypter(secretKey),

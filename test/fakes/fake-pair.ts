@@ -12,6 +12,7 @@ import { silentLog } from "./silent-log.ts";
 const SHA256 = "a".repeat(64);
 
 export class FakePair {
+  onLayers = (): void => undefined;
   row: PairRecord | undefined;
   /** Overrides the problem that follows from the number of nodes. */
   problem: PairProblemKind | undefined;
@@ -45,7 +46,7 @@ export class FakePair {
         memberSocket: "",
       },
       listen: () => Promise.resolve(),
-      sendBlobs: () => Promise.resolve(),
+      sendBlobs: async () => this.onLayers(),
       binaryFor: async () => ({ sha256: SHA256, path: "", compress: async () => new Uint8Array() }),
       shellFor: ({ name }) => ({
         target: name,

@@ -400,7 +400,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   /**
-   * Asks the coordinator for the images that this node must not delete, because saved versions of services use them.
+   * Asks the coordinator for the images that this node must not delete, even when its space is short.
    * Resolves with undefined if the coordinator is disconnected or too old to support the request.
    */
   fetchKeptImages(): Promise<readonly string[] | undefined> {
@@ -409,6 +409,12 @@ export class AgentCore implements SharedSessionState {
       this.clock.after(KEPT_IMAGES_TIMEOUT_MS, () => resolve(undefined));
       this.sendFrame({ type: "keptImagesRequest" });
     });
+  }
+
+  /** Has the containers of ended tasks removed if they use one of these images. */
+  setEvictedImages(imageIds: ReadonlySet<string>): void {
+    this.engineView.evictedImageIds = imageIds;
+    this.#reconciler.wake();
   }
 
   onKeptImages(images: readonly string[]): void {

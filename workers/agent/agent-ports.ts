@@ -59,6 +59,8 @@ export type AgentPorts = {
    * pulls such images from a registry.
    */
   readonly fetchImage?: FetchImage | undefined;
+  /** Removes old images if space is short, or if the disk has proved to be full. */
+  readonly makeRoom?: ((isFull?: boolean) => Promise<void>) | undefined;
   /** The uploaded folders that tasks mount and that are too large for configs. Absent if the node cannot store them. */
   readonly folders?: StoredFolders | undefined;
   /** Returns the references of the images from the cluster's own image store that Docker has. */

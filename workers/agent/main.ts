@@ -207,6 +207,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   const httpContext = { core, engine, ingress, images, folders, volumes, ...stores, volumeOperationDeps, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
     ...httpContext,
+    imagePruner,
     engineSocket: paths.engineSocket,
     ...lowerPriorityOption(core),
     dashboard: new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress }),
@@ -347,6 +348,7 @@ async function createComponents(
       cipher: createCipher(ensureSecretKey(`${paths.configDir}/secrets.key`)),
       verifier: createVerifier(() => issuerKeys.all),
       signer,
+      makeRoom: (isFull) => imagePruner.makeRoom(isFull),
       fetchImage: (reference, onProgress) => images.fetch(reference, onProgress),
       folders,
       listStoredImages: () => images.list(),

@@ -38,6 +38,7 @@ export const BACKEND_VERDICTS = {
   discardStagedImport: "pass",
   checkVolumeMove: "pass",
   // Nodes.
+  evictImages: "refuse",
   joinNode: "refuse",
   inviteNode: "refuse",
   upgradeNode: "refuse",

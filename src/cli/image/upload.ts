@@ -39,7 +39,9 @@ export async function tagImages(
   for (const { sentBytes, ...body } of images)
     for (let failures = 0; ; failures++) {
       try {
-        pushedImages.push({ ...(await client("POST /v1/images", { body })), sentBytes });
+        const image = await client("POST /v1/images", { body });
+        for (const note of image.notes ?? []) printInfo(context, note);
+        pushedImages.push({ ...image, sentBytes });
         break;
       } catch (error) {
         const waitMs = RETRY_DELAYS_MS[failures];

@@ -30,13 +30,14 @@ const STATS_TIMEOUT_MS = 4_000;
 /** Timeout for a peer measurement. It is long because each step may wait for an unresponsive peer. */
 const MEASURE_TIMEOUT_MS = 30_000;
 /** Timeouts for requests about images. The timeouts are short, because a deployment waits for these requests. */
-const IMAGE_TIMEOUT_MS = { inspect: 3_000, resolve: 7_000 } as const;
+const IMAGE_TIMEOUT_MS = { inspect: 3_000, resolve: 7_000, evict: 25_000 } as const;
 
 export type AgentCalls = {
   /** Rejects with `not_found` if the agent is too old. */
   inspectImage(node: Node, request: InspectImageRequest): Promise<InspectImageResponse>;
   /** Makes the node ask the registry for the image's digest. Rejects with `not_found` if the agent is too old. */
   resolveImage(node: Node, image: string): Promise<ResolveImageResponse>;
+  evictImages(node: Node): Promise<void>;
   checkLogin(node: Node, request: CheckLoginRequest): Promise<LoginCheck>;
   /** Calls `onLine` for each line, in order. Resolves at the end of the log, or when `signal` aborts. */
   logs(
@@ -86,6 +87,8 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
   return {
     inspectImage: (node, json) => client.requestJson(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
     checkLogin: (node, json) => client.requestJson(node, "checkLogin", { json }, IMAGE_TIMEOUT_MS.resolve),
+    evictImages: async (node) =>
+      void (await client.requestJson(node, "evictImages", { json: {} }, IMAGE_TIMEOUT_MS.evict)),
     resolveImage: (node, image) =>
       client.requestJson(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
     logs: (node, taskId, query, onLine, signal) =>

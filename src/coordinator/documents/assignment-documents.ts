@@ -129,14 +129,3 @@ export function configContentForTasks(state: State, taskIds: Iterable<string>, c
   }
   return undefined;
 }
-
-/**
- * Returns the images that the stored service versions refer to. Nodes do not delete these images, because a rollback
- * may need any of them.
- */
-export function imagesToKeep({ serviceVersion }: State): readonly string[] {
-  const images = [...serviceVersion.values()].map(({ spec: { template }, imageDigest }) =>
-    imageDigest === undefined ? template.container.image : `${template.container.image}@${imageDigest}`,
-  );
-  return [...new Set(images)];
-}

@@ -2,7 +2,7 @@
 // layers from the coordinator's disk.
 
 import { pruneUnusedImages } from "../../core/commands/images.ts";
-import { blobsOf } from "../../core/model/image.ts";
+import { deleteUnusedLayers } from "../../images/unused-layers.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
@@ -20,11 +20,7 @@ export class ImageCleanupController extends Controller {
     const { queue, clock } = this.context;
     if (pruneUnusedImages(queue.state, clock.nowMs()).changes.length > 0)
       await queue.commit((state) => pruneUnusedImages(state, clock.nowMs()));
-    const neededDigests = (): ReadonlySet<string> =>
-      new Set([...queue.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
-    const neededAtStart = neededDigests();
-    // Check the current state too, because a push may finish while `deleteUnused` runs.
-    await this.#blobs.deleteUnused((digest) => neededAtStart.has(digest) || neededDigests().has(digest), clock.nowMs());
+    await deleteUnusedLayers(this.#blobs, () => queue.state, clock.nowMs());
     return CLEANUP_INTERVAL_MS;
   }
 }

@@ -131,6 +131,11 @@ export class PairMember {
     return this.#localData.state;
   }
 
+  /** Without this, `state` can be a few seconds old. */
+  refreshState(): Promise<void> {
+    return this.#localData.refresh();
+  }
+
   /** The other member, while it is the primary and its heartbeats arrive. */
   get primaryNode(): Node | undefined {
     return this.#roles?.standby.isPrimaryAlive === true ? this.#otherNode() : undefined;

@@ -18,7 +18,7 @@ import {
 } from "../model/image.ts";
 import { optionalField } from "../model/optional-field.ts";
 import { isProgram } from "../model/program.ts";
-import type { Change, EventDraft } from "../model/records.ts";
+import type { Change, EventDraft, ServiceVersion } from "../model/records.ts";
 import type { MissingImage, MissingItem } from "../model/restore.ts";
 import { type ServiceSpec, type StackSpec, withImage } from "../model/service-spec.ts";
 import { FOLDER_PLATFORM, sentFoldersOf, storedFoldersOf } from "../model/stored-folder.ts";
@@ -27,6 +27,7 @@ import { type Command, type CommandOutcome, eventOf } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./checks/validation-error.ts";
 import { withMissingItemsResolved } from "./restore.ts";
+import { droppedImagesOf } from "../facts/removed-needs.ts";
 
 /**
  * How long an unused image is kept while it is tagged. This leaves time to deploy a pushed image, or to redeploy a
@@ -135,12 +136,15 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
 export function pruneUnusedImages(state: State, nowMs: number): CommandOutcome<void> {
   const usersOf = imageUserFinder(state);
   const changeSet = new ChangeSet();
+  const uses = imageUses(state);
   for (const { unusedSinceMs, ...image } of state.image.values()) {
     if (usersOf(image).length > 0) {
-      if (unusedSinceMs !== undefined) changeSet.addChange(putImage(image));
+      if (image.wasDeployed !== true && wasDeployedSincePush(image, uses))
+        changeSet.addChange(putImage({ ...image, wasDeployed: true }));
+      else if (unusedSinceMs !== undefined) changeSet.addChange(putImage(image));
     } else if (unusedSinceMs === undefined || unusedSinceMs > nowMs) {
       changeSet.addChange(putImage({ ...image, unusedSinceMs: nowMs }));
-    } else if (nowMs - unusedSinceMs >= (image.isTagged ? TAGGED_IMAGE_RETENTION_MS : REPLACED_IMAGE_RETENTION_MS)) {
+    } else if (nowMs - unusedSinceMs >= retentionMsOf(image)) {
       changeSet.addChange({ op: "delete", kind: "image", id: image.id });
       changeSet.addEvent(imageEvent("image.removed", image, "removed: no stored service version needs it"));
     }
@@ -163,16 +167,30 @@ export function imageUserFinder(state: State): (image: StoredImage) => readonly 
   };
 }
 
-function imageUses(state: State): readonly { readonly reference: string; readonly spec: ServiceSpec }[] {
+export function retentionMsOf({ isTagged }: StoredImage): number {
+  return isTagged ? TAGGED_IMAGE_RETENTION_MS : REPLACED_IMAGE_RETENTION_MS;
+}
+
+export function wasDeployedSincePush(image: StoredImage, uses: readonly ImageUse[]): boolean {
+  return (
+    image.wasDeployed === true ||
+    uses.some(({ reference, version }) => reference === image.reference && version.createdAtMs >= image.pushedAtMs)
+  );
+}
+
+type ImageUse = { readonly reference: string; readonly spec: ServiceSpec; readonly version: ServiceVersion };
+
+export function imageUses(state: State): readonly ImageUse[] {
   const volumes = [...state.volume.values()].filter(({ folder }) => folder !== undefined);
-  return [...state.serviceVersion.values()].flatMap(({ serviceId, spec }) => {
+  return [...state.serviceVersion.values()].flatMap((version) => {
+    const { serviceId, spec } = version;
     // A removed service's versions remain until its last container is gone, but they start no new tasks.
     if (!state.service.has(serviceId)) return [];
     const { container } = spec.template;
     const references = [container.image, ...storedFoldersOf(container), ...sentFoldersOf(volumes, container)].filter(
       isClusterImage,
     );
-    return references.map((reference) => ({ reference, spec }));
+    return references.map((reference) => ({ reference, spec, version }));
   });
 }
 
@@ -185,6 +203,13 @@ export function imageReferencesToKeep(state: State): ReadonlySet<string> {
   return new Set(images.map(({ reference }) => reference));
 }
 
+function isKnownReference(state: State, reference: string): boolean {
+  const isDropped = state.serviceVersion
+    .values()
+    .some((version) => droppedImagesOf(state, version).includes(reference));
+  return !isDropped && imageReferencesToKeep(state).has(reference);
+}
+
 /**
  * Replaces the image name with the reference of the matching stored image. Throws `invalid_input` if the spec refers to
  * a cluster image that does not exist, and `conflict` if the name's image was lost in a restore.
@@ -192,7 +217,7 @@ export function imageReferencesToKeep(state: State): ReadonlySet<string> {
 export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
   // A reference means one image, even if somebody has pushed another one under a name that looks the same.
-  if (isClusterImage(container.image) && imageReferencesToKeep(state).has(container.image)) return spec;
+  if (isClusterImage(container.image) && isKnownReference(state, container.image)) return spec;
   const name = normalizeImageName(container.image);
   const visibleImages = [...state.image.values()].filter(
     ({ stack, platform }) => (stack === undefined || stack === spec.stack) && platform !== FOLDER_PLATFORM,

@@ -263,14 +263,21 @@ export function applyRollback(
   return next;
 }
 
-/** Throws `conflict` if the version needs a volume or a secret that has been removed. */
+/** Throws `conflict` if the version needs a volume, a secret or an image that has been removed. */
 export function checkNothingRemoved(state: State, service: Service, version: number): void {
   const removed = removedNeedOf(state, state.serviceVersion.get(versionKey(service.id, version)));
   if (removed === undefined) return;
-  const [need, hint] =
-    removed.kind === "volume"
-      ? ["mounts the volume", "deploy the earlier Compose file, with a volume that has the data"]
-      : ["uses the secret", "create the secret again with the value that it had, or deploy the earlier Compose file"];
+  const [need, hint] = {
+    volume: ["mounts the volume", "deploy the earlier Compose file, with a volume that has the data"],
+    secret: [
+      "uses the secret",
+      "create the secret again with the value that it had, or deploy the earlier Compose file",
+    ],
+    image: [
+      "needs the image",
+      "the disk had no room for it. Push that image again, or deploy the earlier files with davit deploy --build",
+    ],
+  }[removed.kind];
   throw new DavitError(
     "conflict",
     `cannot roll back ${service.name}: version ${version} ${need} ${removed.name}, which has been removed`,

@@ -23,6 +23,9 @@ export const MAX_LAYERS = 256;
 /** Limit for the uncompressed size. Images with large models are tens of GiB. */
 export const MAX_IMAGE_BYTES = 128 * 1024 ** 3;
 
+/** The disk space that uploads leave free for the database, which is on the same disk. */
+export const UPLOAD_RESERVE_BYTES = 512 * 1024 ** 2;
+
 /** An uncompressed layer, or the configuration of an image. */
 export type ImageBlob = { readonly digest: string; readonly sizeBytes: number };
 
@@ -46,6 +49,8 @@ export type StoredImage = ImageContent & {
   /** False once the name has been reassigned or removed. */
   readonly isTagged: boolean;
   readonly pushedAtMs: number;
+  /** Set once a deployment has used the image since its last push. */
+  readonly wasDeployed?: true;
   /** Set if davit has built the image. */
   readonly build?: ImageBuild;
   /** Set if a confined token has pushed the image. */

@@ -271,6 +271,8 @@ export type ServiceVersion = {
     /** For the state `superseded`. Earlier releases omit it, so read it with `supersedeCauseOf`. */
     readonly supersededBy?: SupersedeCause;
   };
+  /** The references of its stored images that were removed for lack of space. A push may have brought them back. */
+  readonly droppedImages?: readonly string[];
   /** Set if the version was rebuilt from the tasks on the nodes when the coordinator was restored. */
   readonly isRebuiltFromTasks?: true;
   /** Set if a confined token has written this version, or an earlier one of which this version keeps parts. */

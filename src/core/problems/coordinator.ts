@@ -1,9 +1,12 @@
-// Finds the problems of the coordinator's own storage: a disk that is nearly full, and a store that cannot be written.
-// Pure.
+// Finds the problems of the coordinator's own storage: a disk that is nearly full or has no room for images, and a
+// store that cannot be written. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import { type DiskSpace, lowDiskReason } from "./disks.ts";
 import { createProblem, subjectOf } from "./problem.ts";
+import { bytesFreedBy, spareImages } from "../commands/image-space.ts";
+import { UPLOAD_RESERVE_BYTES } from "../model/image.ts";
+import type { State } from "../model/world.ts";
 
 export type StorageStatus = {
   readonly hostName: string;
@@ -12,9 +15,21 @@ export type StorageStatus = {
   readonly disk: DiskSpace | undefined;
   /** The error of a write that failed because the disk was full. It stays set until the store has recovered. */
   readonly writeError: string | undefined;
+  /** The size of the last upload that found no room, until a push succeeds. */
+  readonly refusedUploadBytes?: number | undefined;
 };
 
-export function storageProblems({ hostName, dataDir, disk, writeError }: StorageStatus): readonly ClusterProblem[] {
+/** Returns the space that a push lacks even without the old images. The push is like the last one, if that failed. */
+export function pushShortfallBytes(state: State, { disk, refusedUploadBytes }: StorageStatus, nowMs: number): number {
+  if (disk === undefined || (state.image.size === 0 && refusedUploadBytes === undefined)) return 0;
+  const lackingBytes = UPLOAD_RESERVE_BYTES + (refusedUploadBytes ?? 0) - disk.freeBytes;
+  return lackingBytes <= 0 ? 0 : Math.max(0, lackingBytes - bytesFreedBy(state, spareImages(state, nowMs)));
+}
+
+export function storageProblems(
+  { hostName, dataDir, disk, writeError }: StorageStatus,
+  shortfallBytes = 0,
+): readonly ClusterProblem[] {
   const subject = subjectOf("coordinator", { id: "coordinator", name: hostName });
   const remedy = `Delete files on the file system of ${dataDir} on the coordinator's host, or enlarge it. davit image ls shows the pushed images that are stored there.`;
   const problems: ClusterProblem[] = [];
@@ -29,7 +44,18 @@ export function storageProblems({ hostName, dataDir, disk, writeError }: Storage
       }),
     );
   const reason = disk === undefined ? undefined : lowDiskReason(disk);
-  if (reason !== undefined)
+  if (shortfallBytes > 0)
+    problems.push(
+      createProblem(subject, {
+        kind: "coordinator_disk_low",
+        severity: "warning",
+        summary: "has no room for new images",
+        // Steps of 100 MiB keep the text from changing with each measurement.
+        reason: `pushes are refused: even without the images of old versions, up to ${100 * Math.ceil(shortfallBytes / (100 * 1024 ** 2))} MiB are lacking`,
+        remedy,
+      }),
+    );
+  else if (reason !== undefined)
     problems.push(
       createProblem(subject, {
         kind: "coordinator_disk_low",

@@ -42,6 +42,7 @@ export type ClusterViews = CoordinatorFacts & {
   readonly channels: readonly NotificationChannelView[];
   readonly controllers: readonly ControllerStatus[];
   readonly storage: StorageStatus;
+  readonly pushShortfallBytes?: number;
   readonly standby?: StandbyView | undefined;
   readonly cluster?: Cluster | undefined;
   readonly tokens: readonly UserToken[];
@@ -83,7 +84,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.channels.flatMap(channelProblems),
     ...views.controllers.flatMap(controllerProblems),
-    ...storageProblems(views.storage),
+    ...storageProblems(views.storage, views.pushShortfallBytes),
     ...(views.standby === undefined ? [] : standbyProblems(views.standby, views.storage.hostName, views)),
     ...restoreProblems(
       views.cluster ?? {},

@@ -122,6 +122,8 @@ type Messages = {
   /** The body is the compressed blob or a part of it, from the offset on. */
   putBlob: { request: { query: PutBlobQuery; bytes: ByteStream }; json: Record<string, never> };
   pruneImages: { request: { json: PruneImagesRequest }; json: PruneImagesResponse };
+  /** Frees disk space now. Agents before protocol 10 answer `not_found`. */
+  evictImages: { request: { json: Record<string, never> }; json: Record<string, never> };
   inspectImage: { request: { json: InspectImageRequest }; json: InspectImageResponse };
   checkLogin: { request: { json: CheckLoginRequest }; json: LoginCheck };
   resolveImage: { request: { json: ResolveImageRequest }; json: ResolveImageResponse };
@@ -183,6 +185,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   offerImage: { method: "POST", path: "/v1/images/stage", scope: "agent:host" },
   putBlob: { method: "POST", path: "/v1/blobs", scope: "agent:host" },
   pruneImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
+  evictImages: { method: "POST", path: "/v1/images/evict", scope: "agent:host" },
   inspectImage: { method: "POST", path: "/v1/images/inspect", scope: "agent:observe" },
   checkLogin: { method: "POST", path: "/v1/registries/check", scope: "agent:host" },
   resolveImage: { method: "POST", path: "/v1/images/resolve", scope: "agent:host" },

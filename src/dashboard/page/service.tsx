@@ -205,7 +205,9 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
           {author && ` by ${actorName(author)}`}
         </span>
         <span class="end">
-          {!isCurrent && mayChange(detail) && <DialogActionButton action={rollBack(detail, version)} />}
+          {!isCurrent && entry.lacks === undefined && mayChange(detail) && (
+            <DialogActionButton action={rollBack(detail, version)} />
+          )}
         </span>
       </div>
       <p>
@@ -215,6 +217,7 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
             : `image ${shortImage(image)}`
           : `Compared with version ${comparedTo}: ${changes.join(", ")}`}
       </p>
+      {entry.lacks !== undefined && <p>It cannot return: its {entry.lacks} was removed.</p>}
       {comparedTo !== undefined && <VersionDiff detail={detail} fromVersion={comparedTo} toVersion={version} />}
       {outcome && (
         <p class="dim">

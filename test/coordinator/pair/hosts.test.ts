@@ -19,7 +19,7 @@ import {
   writeJsonLine,
 } from "../../../src/coordinator/pair/hosts/member-socket.ts";
 import { toPeerStream } from "../../../src/coordinator/pair/hosts/network.ts";
-import type { ImageBlob } from "../../../src/core/model/image.ts";
+import { type ImageBlob, UPLOAD_RESERVE_BYTES } from "../../../src/core/model/image.ts";
 import { BlobStore } from "../../../src/images/blob-store.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
@@ -143,9 +143,9 @@ describe("forwarding", () => {
 });
 
 describe("layers", () => {
-  async function twoStores() {
+  async function twoStores(freeBytes = 2 ** 40) {
     const [ownFolder, otherFolder] = [folder(), join(folder(), "images")];
-    const other = new BlobStore(otherFolder);
+    const other = new BlobStore(otherFolder, async () => ({ freeBytes, totalBytes: 2 ** 40 }));
     const dial = await otherMember((request, stream) =>
       receiveLayers(stream, other, request.service === "layers" ? request.blobs : [], 0),
     );
@@ -168,6 +168,11 @@ describe("layers", () => {
     await Promise.all([send(large), send(begun, large, begun, gone)]);
     const sizes = await Promise.all([large, begun, gone].map(({ digest }) => other.sizeOf(digest)));
     expect(sizes).toEqual([3_000_000, 600_000, undefined]);
+  });
+
+  test("a standby without room for a layer tells how much it lacks", async () => {
+    const { layer, send } = await twoStores(UPLOAD_RESERVE_BYTES + 100);
+    await expect(send(layer(300))).rejects.toMatchObject({ shortfallBytes: 200 });
   });
 
   test("copying an image layer to the standby coordinator fails with the standby's error if the standby cannot store the layer", async () => {

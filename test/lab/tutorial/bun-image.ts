@@ -9,12 +9,17 @@ import { runOrThrow } from "../run-command.ts";
 export async function pushBun(lab: Lab, name: string): Promise<void> {
   const folder = mkdtempSync(join(lab.directory, "bun-"));
   try {
-    cpSync(process.execPath, join(folder, "bin", "bun"), { dereference: true });
-    const libraries = (await runOrThrow(["ldd", process.execPath])).match(/\/\S+\.so\S*/g) ?? [];
-    for (const path of libraries) cpSync(path, join(folder, path), { dereference: true, recursive: true });
-    mkdirSync(join(folder, "tmp"));
+    await copyBun(folder);
     await lab.pushImage(name, folder, ["/bin/bun"]);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
+}
+
+/** Writes the files of the image into a folder. */
+export async function copyBun(folder: string): Promise<void> {
+  cpSync(process.execPath, join(folder, "bin", "bun"), { dereference: true });
+  const libraries = (await runOrThrow(["ldd", process.execPath])).match(/\/\S+\.so\S*/g) ?? [];
+  for (const path of libraries) cpSync(path, join(folder, path), { dereference: true, recursive: true });
+  mkdirSync(join(folder, "tmp"));
 }

@@ -15,10 +15,12 @@ import type { LogArchive } from "../logs/log-archive.ts";
 import type { JoinTunnel } from "./join-tunnel.ts";
 import type { StagedImages } from "../images/staged-images.ts";
 import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
+import type { ImagePruner } from "../tasks/image-pruner.ts";
 
 export type HttpHandlerContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
+  readonly imagePruner: Pick<ImagePruner, "makeRoom">;
   readonly stagedImages: StagedImages;
   readonly folders: NodeFolders;
   readonly engine: ContainerEngine & AttachedContainers;

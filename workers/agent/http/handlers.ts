@@ -143,9 +143,13 @@ const HANDLERS: {
   },
   checkImage: {
     format: "json",
-    handle: async ({ core, images }, { json }) => {
+    handle: async ({ core, images, imagePruner }, { json }) => {
       const request = await json();
       await core.imagePushes.record(request.pushes);
+      const answer = await images.checkImage(request);
+      if (answer.hasImage || request.layers === undefined) return answer;
+      await imagePruner.makeRoom();
+      // The layers that the node had may have gone with an old image.
       return await images.checkImage(request);
     },
   },
@@ -165,6 +169,13 @@ const HANDLERS: {
     format: "json",
     handle: async (context, { query, bytes }) => {
       await receiveBlob(context, query, bytes);
+      return {};
+    },
+  },
+  evictImages: {
+    format: "json",
+    handle: async ({ imagePruner }) => {
+      await imagePruner.makeRoom(true);
       return {};
     },
   },

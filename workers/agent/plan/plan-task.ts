@@ -163,12 +163,13 @@ function planShutdown(
       isConverged: false,
     };
   const current = currentContainer(run, containers);
+  const evicted = containers.find(({ imageId }) => input.evictedImageIds?.has(imageId));
   // Report that no further attempt follows (`exhausted`). Another task may be waiting for that, such as the next writer
   // of a volume.
   if (isFinalState(run.status.state))
     return {
       run: run.status.exhausted ? run : { ...run, status: { ...run.status, exhausted: true } },
-      operations: [],
+      operations: evicted === undefined ? [] : [removeOperation(taskId, evicted, "the disk has no room for its image")],
       isConverged: true,
     };
   if (current !== undefined && current.exitInfo === undefined)

@@ -151,6 +151,8 @@ export type PlanInput = {
   readonly knownStatusOf: (taskId: TaskId) => TaskStatus | undefined;
   /** Only the containers of this cluster. */
   readonly containers: readonly ObservedContainer[];
+  /** The images that must go for lack of space. Ended tasks give up their containers of these. */
+  readonly evictedImageIds?: ReadonlySet<string>;
   readonly images: ReadonlyMap<string, ImageInspection>;
   /** The progress of slow downloads, by image. */
   readonly downloads: ReadonlyMap<string, DownloadProgress>;

@@ -80,7 +80,7 @@ export interface SharedSessionState {
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
   onTasksMoving(taskCount: number): void;
-  /** Called with the images that the coordinator's saved service versions use, in response to "keptImagesRequest". */
+  /** Called with the images that the node must keep, in response to "keptImagesRequest". */
   onKeptImages(images: readonly string[]): void;
   /** Sends the received and applied versions, if there are any. */
   sendAppliedVersions(): void;

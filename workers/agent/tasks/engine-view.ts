@@ -32,6 +32,8 @@ export class EngineView {
   readonly images = new Map<string, ImageInspection>();
   /** The IDs of the images that this cluster's containers have used. The image pruner clears the set. */
   readonly usedImageIds = new Set<string>();
+  /** The IDs of the images that the image pruner is about to remove. */
+  evictedImageIds: ReadonlySet<string> = new Set();
   readonly volumes = new Map<string, VolumeInspection>();
   /** Configs that could not be fetched. */
   readonly failedConfigs = new Map<string, ConfigFetchFailure>();

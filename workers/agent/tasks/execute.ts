@@ -56,6 +56,8 @@ export type ExecuteContext = {
    * from a registry.
    */
   readonly fetchImage?: FetchImage | undefined;
+  /** Removes old images if space is short, or if the disk has proved to be full. */
+  readonly makeRoom?: ((isFull?: boolean) => Promise<void>) | undefined;
   readonly folders?: StoredFolders | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
@@ -165,14 +167,24 @@ async function runImageOperation(
   context: ExecuteContext,
   operation: OperationOf<"inspectImage" | "pull">,
 ): Promise<Outcome> {
-  const { engine, clock, logins, downloads, fetchImage } = context;
+  const { engine, clock, logins, downloads, fetchImage, makeRoom } = context;
   if (operation.kind === "inspectImage") return { ok: true, image: await inspectImage(context, operation.image) };
   const login = logins()[registryOf(operation.image)];
-  await downloads.track(operation.image, (onProgress) =>
-    fetchImage !== undefined && isClusterImage(operation.image)
-      ? fetchImage(operation.image, onProgress)
-      : engine.pullImage(referenceToPull(operation), login, onProgress),
-  );
+  const download = (): Promise<void> =>
+    downloads.track(operation.image, (onProgress) =>
+      fetchImage !== undefined && isClusterImage(operation.image)
+        ? fetchImage(operation.image, onProgress)
+        : engine.pullImage(referenceToPull(operation), login, onProgress),
+    );
+  // For a stored image, the node makes room when the coordinator offers it.
+  if (makeRoom !== undefined && !isClusterImage(operation.image)) await makeRoom();
+  try {
+    await download();
+  } catch (error) {
+    if (makeRoom === undefined || !reasonOf(error).includes("no space left on device")) throw error;
+    await makeRoom(true);
+    await download();
+  }
   return { ok: true, image: await inspectImage(context, operation.image, clock.nowMs()) };
 }
 

@@ -1,7 +1,7 @@
 // Removes images that davit has used on this node and no longer needs. An image is removed after a week without use. If
-// the disk is nearly full, an image that davit can fetch again is removed sooner. Images of current tasks, and images
-// that davit has never used, are kept. Images are tracked by both reference and ID, because an image becomes untagged
-// when its tag moves to a newer image.
+// space is short, an image that davit can fetch again goes at once, with the stopped containers of earlier tasks. Images
+// of current tasks, and images that davit has never used, are kept. Images are tracked by both reference and ID, because
+// an image becomes untagged when its tag moves to a newer image.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, splitDigest, withTag } from "../../../src/core/model/image.ts";
@@ -14,6 +14,9 @@ import type { AgentCore } from "../agent-core.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { readState } from "../state/read-state.ts";
 import type { Capacity } from "../host/resource-pressure.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import { isUp, type ObservedContainer } from "../plan/types.ts";
 
 const IMAGE_USAGE_FILE = "images.json";
 /** The IDs of the images that davit has pulled, as opposed to those that a user has built or loaded on the host. */
@@ -26,11 +29,17 @@ const CHECK_INTERVAL_MS = 10_000;
 const FULL_DISK_INTERVAL_MS = 60_000;
 /** How long an unused image is kept. Within this time, a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
-/**
- * Above this disk usage, images that davit has pulled are removed regardless of their age. Images that a saved service
- * version uses are exempt.
- */
-const DISK_FULL_FRACTION = 0.85;
+/** Space is short below this fraction of the disk. */
+const MIN_FREE_FRACTION = 0.15;
+/** On a small disk, that fraction holds no image. So space is also short below this size, once half is used. */
+const MIN_FREE_BYTES = 2 * 1024 ** 3;
+/** The longest time that a new image waits for room. A registry that does not answer can make a prune slow. */
+const MAKE_ROOM_TIMEOUT_MS = 20_000;
+const REMOVAL_POLL_MS = 100;
+
+export function isSpaceShort({ free, total }: Capacity): boolean {
+  return free < Math.max(total * MIN_FREE_FRACTION, Math.min(MIN_FREE_BYTES, total / 2));
+}
 
 /** Maps an image reference or ID ("sha256:…") to the wall clock time at which a task on this node last used it. */
 export type ImageLastUsed = Readonly<Record<string, number>>;
@@ -65,6 +74,7 @@ export type ImagePrunerContext = {
 export class ImagePruner {
   readonly #context: ImagePrunerContext;
   readonly #loop: Loop;
+  readonly #queue = new SerialQueue();
   /** The time of the last recorded pull of each reference. */
   readonly #recordedPulls = new Map<string, number>();
   /** When the last prune began (boot clock). */
@@ -93,6 +103,18 @@ export class ImagePruner {
     this.#loop.stop();
   }
 
+  /** Prunes before a new image arrives, if space is short. `isFull` says that it has proved so. Never rejects. */
+  async makeRoom(isFull = false): Promise<void> {
+    const { clock, core, log } = this.#context;
+    if (!core.isConnected || !(isFull || this.#isDiskNearlyFull())) return;
+    const timeout = Promise.withResolvers<void>();
+    const timer = clock.after(MAKE_ROOM_TIMEOUT_MS, timeout.resolve);
+    await Promise.race([this.prune(isFull), timeout.promise]).catch((error: unknown) =>
+      log.warn("cannot collect images", { reason: reasonOf(error) }),
+    );
+    timer.cancel();
+  }
+
   #isDue(): boolean {
     const intervalMs = this.#isDiskNearlyFull() ? FULL_DISK_INTERVAL_MS : PRUNE_INTERVAL_MS;
     const isOverdue = this.#context.clock.bootMs() - this.#lastPruneAtMs >= intervalMs;
@@ -100,8 +122,7 @@ export class ImagePruner {
   }
 
   #isDiskNearlyFull(): boolean {
-    const { free, total } = this.#context.diskSpace();
-    return 1 - free / total > DISK_FULL_FRACTION;
+    return isSpaceShort(this.#context.diskSpace());
   }
 
   #newPulls(): readonly (readonly [reference: string, pulledAtMs: number])[] {
@@ -127,21 +148,45 @@ export class ImagePruner {
   }
 
   /**
-   * Filters `images` down to those that davit can fetch again and that no saved service version uses. Returns an empty
-   * set if no coordinator is available.
+   * Filters `images` down to those that davit can fetch again and that the coordinator does not want kept, and
+   * removes their stopped containers. Returns an empty set if no coordinator is available.
    */
   async #findEvictableImages(images: readonly string[], fetchedIds: ReadonlySet<string>): Promise<ReadonlySet<string>> {
     const { engine, core } = this.#context;
     const keptImages = await core.fetchKeptImages();
     if (keptImages === undefined) return new Set();
     const evictableIds = new Set(fetchedIds);
+    // A stored image can arrive before its task has asked for it, and then counts as no pull.
+    for (const reference of images.filter(isClusterImage)) {
+      const image = await engine.inspectImage(reference);
+      if (image !== undefined) evictableIds.add(image.id);
+    }
     for (const reference of keptImages) evictableIds.delete((await engine.inspectImage(reference))?.id ?? "");
-    for (const { imageId } of core.engineView.containers) evictableIds.delete(imageId);
+    for (const container of core.engineView.containers)
+      if (!this.#isOfEndedTask(container)) evictableIds.delete(container.imageId);
     for (const id of evictableIds) if (!(await this.#canFetchAgain(id))) evictableIds.delete(id);
+    await this.#removeContainersOf(evictableIds);
+    for (const { imageId } of core.engineView.containers) evictableIds.delete(imageId);
     const evictable = new Set<string>();
     for (const image of images)
       if (evictableIds.has((await engine.inspectImage(image))?.id ?? "")) evictable.add(image);
     return evictable;
+  }
+
+  #isOfEndedTask(container: ObservedContainer): boolean {
+    const task = this.#context.core.assignments.tasks.get(asId<"task">(container.labels["davit.task"] ?? ""));
+    return !isUp(container) && task?.desired !== "running";
+  }
+
+  /** The reconciler removes them, because it first records how they ended and saves their logs. */
+  async #removeContainersOf(imageIds: ReadonlySet<string>): Promise<void> {
+    const { core, clock } = this.#context;
+    const hasContainers = (): boolean => core.engineView.containers.some(({ imageId }) => imageIds.has(imageId));
+    if (!hasContainers()) return;
+    core.setEvictedImages(imageIds);
+    const deadlineMs = clock.bootMs() + MAKE_ROOM_TIMEOUT_MS;
+    while (hasContainers() && clock.bootMs() < deadlineMs) await clock.sleep(REMOVAL_POLL_MS);
+    core.setEvictedImages(new Set());
   }
 
   /**
@@ -174,7 +219,11 @@ export class ImagePruner {
   }
 
   /** Records which images are in use, and removes those that have been unused for too long. */
-  async prune(): Promise<void> {
+  prune(isFull = false): Promise<void> {
+    return this.#queue.run(() => this.#prune(isFull));
+  }
+
+  async #prune(isFull: boolean): Promise<void> {
     const { engine, disk, clock, log, core } = this.#context;
     const nowMs = clock.nowMs();
     this.#lastPruneAtMs = clock.bootMs();
@@ -188,9 +237,10 @@ export class ImagePruner {
     core.engineView.usedImageIds.clear();
     for (const reference of [...core.engineView.images.keys()].flatMap(namesOf)) lastUsed[reference] ??= nowMs;
     for (const id of fetchedIds) lastUsed[id] ??= nowMs;
-    const evictableImages = this.#isDiskNearlyFull()
-      ? await this.#findEvictableImages(Object.keys(lastUsed), fetchedIds)
-      : new Set<string>();
+    const evictableImages =
+      isFull || this.#isDiskNearlyFull()
+        ? await this.#findEvictableImages(Object.keys(lastUsed), fetchedIds)
+        : new Set<string>();
     const neededImages = this.#neededImages();
     for (const reference of neededImages) lastUsed[reference] = nowMs;
     for (const reference of selectImagesToPrune(lastUsed, neededImages, evictableImages, nowMs)) {

@@ -4,12 +4,13 @@
 
 import type { Duplex } from "node:stream";
 import type { ImageBlob } from "../../../core/model/image.ts";
-import type { BlobStore, MissingBlob } from "../../../images/blob-store.ts";
+import { type BlobStore, type MissingBlob, NoRoomError } from "../../../images/blob-store.ts";
 import type { ByteStream } from "../../../images/streams.ts";
 import { waitForDrain } from "../../agent-client/host-stream.ts";
 import { type MemberDialer, readBytes, readJsonLine, writeJsonLine } from "./member-socket.ts";
 
-type MissingLayers = { readonly missing: readonly MissingBlob[] };
+/** `shortfallBytes` is the disk space that the standby lacks for these layers. */
+type MissingLayers = { readonly missing: readonly MissingBlob[]; readonly shortfallBytes?: number };
 type Transfer = { readonly done: Promise<unknown>; readonly progressListeners: Set<() => void> };
 
 export class LayerSender {
@@ -49,7 +50,9 @@ export class LayerSender {
   async #copy(dial: MemberDialer, blobs: readonly ImageBlob[], onProgress: () => void): Promise<void> {
     const { duplex, close } = await dial({ service: "layers", blobs });
     try {
-      for (const { blob, offset } of missingBlobsWithOffsets(blobs, await readJsonLine<MissingLayers>(duplex)))
+      const reply = await readJsonLine<MissingLayers>(duplex);
+      if (reply.shortfallBytes) throw new NoRoomError(reply.shortfallBytes, "on its standby");
+      for (const { blob, offset } of missingBlobsWithOffsets(blobs, reply))
         // Read the confirmation while writing, so that an error from the standby ends the wait for a blocked write.
         await Promise.all([readJsonLine(duplex), writeFromOffset(duplex, this.#store.read(blob), offset, onProgress)]);
     } finally {
@@ -82,8 +85,10 @@ export async function receiveLayers(
 ): Promise<void> {
   const digests = blobs.map(({ digest }) => digest);
   const reply: MissingLayers = { missing: await store.findMissing(digests, nowMs) };
-  writeJsonLine(stream, reply);
-  for (const { blob, offset } of missingBlobsWithOffsets(blobs, reply)) {
+  const parts = missingBlobsWithOffsets(blobs, reply);
+  const neededBytes = parts.reduce((sum, { blob, offset }) => sum + blob.sizeBytes - offset, 0);
+  writeJsonLine(stream, { ...reply, shortfallBytes: parts.length === 0 ? 0 : await store.shortfallFor(neededBytes) });
+  for (const { blob, offset } of parts) {
     await store.receive(blob, offset, readBytes(stream, blob.sizeBytes - offset));
     writeJsonLine(stream, { stored: blob.digest });
   }

@@ -26,6 +26,7 @@ import {
 } from "./member-socket.ts";
 import { type SshPairNetwork, toPeerStream } from "./network.ts";
 import { standbyView } from "./view.ts";
+import { deleteUnusedLayers } from "../../../images/unused-layers.ts";
 
 const CLEANUP_INTERVAL_MS = 600_000;
 
@@ -117,7 +118,10 @@ export class PairMemberServer {
       case "pair":
         return member.accept(toPeerStream({ duplex: stream, close: () => void stream.destroy() }));
       case "layers":
-        return await receiveLayers(stream, blobs, request.blobs, clock.nowMs());
+        // The primary may just have removed images to make room for these layers.
+        await this.#deleteUnusedLayers();
+        await receiveLayers(stream, blobs, request.blobs, clock.nowMs());
+        return await this.#releaseLayersOfImages();
       case "api": {
         const tunnel = serveForwarded(stream, this.#apiSocketFor(request.audience));
         this.#forwardedStreams.add(tunnel);
@@ -139,12 +143,18 @@ export class PairMemberServer {
     return path;
   }
 
+  /** Layers that have become part of an image go with it, instead of waiting a day for their push to continue. */
+  async #releaseLayersOfImages(): Promise<void> {
+    const { member, blobs } = this.#input;
+    if (this.#api === undefined) await blobs.markPushFinished([...member.state.image.values()].flatMap(blobsOf));
+  }
+
   async #deleteUnusedLayers(): Promise<number> {
     const { member, blobs, clock } = this.#input;
     // Until the standby is in sync with the primary, its list of images may be incomplete.
     if (member.status().isPaired) {
-      const needed = new Set([...member.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
-      await blobs.deleteUnused((digest) => needed.has(digest), clock.nowMs());
+      await member.refreshState();
+      await deleteUnusedLayers(blobs, () => member.state, clock.nowMs());
     }
     return CLEANUP_INTERVAL_MS;
   }

@@ -31,6 +31,7 @@ import type { PairMember } from "../member.ts";
 import { inspectMembers } from "./installations.ts";
 import type { Machine } from "./machine.ts";
 import { primaryView } from "./view.ts";
+import { NoRoomError } from "../../../images/blob-store.ts";
 
 /** The set-up copies a binary and starts a service, which takes long only on a very slow disk. */
 const SETUP_TIMEOUT_MS = 180_000;
@@ -95,12 +96,7 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
     remove: (node, report) => runExclusively(() => removeStandby(input, node, report)),
     checkSwitchover: () => (checkIdle(), member.checkSwitchover()),
     scheduleSwitchover: () => void input.clock.after(SWITCH_DELAY_MS, switchRoles),
-    copyLayers: async (blobs) => {
-      if (member.standbyNode === undefined) return;
-      await input
-        .sendBlobs(member.standbyNode, blobs)
-        .catch((error: unknown) => log.warn("cannot send a layer to the standby", { reason: reasonOf(error) }));
-    },
+    copyLayers: (blobs) => copyLayers(input, blobs),
     removeIfOn: async (node, report) => {
       if (member.status().pairRecord?.standby === node.id)
         await runExclusively(() => continueAlone(input, node, report));
@@ -110,6 +106,20 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
       if (pairRecord?.preferredWitness === oldId) await member.addStandby({ ...pairRecord, witness });
     },
   };
+}
+
+async function copyLayers(
+  { member: { standbyNode }, sendBlobs, log }: StandbyOperationsInput,
+  blobs: readonly ImageBlob[],
+): ReturnType<StandbyBackend["copyLayers"]> {
+  if (standbyNode === undefined) return undefined;
+  try {
+    await sendBlobs(standbyNode, blobs);
+  } catch (error) {
+    if (error instanceof NoRoomError) return { nodeId: standbyNode.id, shortfallBytes: error.shortfallBytes };
+    log.warn("cannot send a layer to the standby", { reason: reasonOf(error) });
+  }
+  return undefined;
 }
 
 async function addStandby(
