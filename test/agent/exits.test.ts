@@ -87,6 +87,14 @@ describe("container exits", () => {
     expect(world.status(1)?.reason).toMatch(/^it ended by itself with exit code 0/);
   });
 
+  test("a task without a memory limit that the kernel kills blames the host, and advises a limit", async () => {
+    const world = await new AgentWorld().start();
+    await world.assign(taskAssignmentOf(1));
+    world.engine.exit("c1", 137, { oomKilled: true });
+    await world.clock.advance(100);
+    expect(world.status(1)?.reason).toMatch(/^the host ran out of memory.*to protect the other services$/);
+  });
+
   test("a task that ran out of memory reports this together with its memory limit", async () => {
     const world = await new AgentWorld().start();
     const plain = taskAssignmentOf(1);

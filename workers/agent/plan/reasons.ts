@@ -48,8 +48,9 @@ export function exitReason(container: ObservedContainer, assignment: TaskAssignm
   const code = container.exitCode ?? 0;
   if (container.oomKilled === true) {
     const limit = assignment.resources.limits.memoryBytes;
-    const limitText = limit > 0 ? ` at its limit of ${formatBytes(limit)}` : "";
-    return `out of memory: the kernel killed it${limitText} (exit code ${code}); give it more with deploy.resources.limits.memory`;
+    return limit > 0
+      ? `out of memory: the kernel killed it at its limit of ${formatBytes(limit)} (exit code ${code}); give it more with deploy.resources.limits.memory`
+      : `the host ran out of memory, and the kernel killed this task (exit code ${code}); it has no limit, so set deploy.resources.limits.memory to protect the other services`;
   }
   const externalStop = externalStopReason(container, assignment);
   if (externalStop !== undefined) return externalStop;
