@@ -30,6 +30,7 @@ import {
   type RenewalInfo,
 } from "../../ports/certificate-issuer.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import { SerialQueue } from "../../core/model/serial-queue.ts";
 
 const DAY_MS = 86_400_000;
 const CA_LIFETIME_MS = 3_650 * DAY_MS;
@@ -80,6 +81,8 @@ export class CertificateController extends Controller {
    * restart.
    */
   readonly #advice = new Map<string, CachedAdvice>();
+  /** An order runs beside the issuing of internal certificates, and the two must not each create a CA. */
+  readonly #authorityQueue = new SerialQueue();
 
   constructor(context: ControllerContext, input: CertificateControllerInput) {
     super(context, { name: "certificates", wakeOn: affectsCertificates, retryMs: RETRY_MS });
@@ -150,9 +153,14 @@ export class CertificateController extends Controller {
 
   /** Issues a certificate from the cluster's internal CA. */
   async #issueInternal(requiredCertificate: RequiredCertificate): Promise<void> {
-    const { queue, clock } = this.context;
+    const encrypted = await this.#signInternally(requiredCertificate);
+    await this.context.queue.commit((state) => recordIssuedCertificate(state, requiredCertificate, encrypted));
+  }
+
+  async #signInternally(requiredCertificate: RequiredCertificate): Promise<EncryptedCertificate> {
+    const { clock } = this.context;
     const { factory, encrypt, decrypt } = this.#input;
-    const authority = await this.#ensureAuthority();
+    const authority = await this.#authorityQueue.run(() => this.#ensureAuthority());
     const keyPem = factory.newKey();
     const chainPem = factory.newCertificate({
       hosts: [requiredCertificate.name],
@@ -161,11 +169,7 @@ export class CertificateController extends Controller {
       nowMs: clock.nowMs(),
       lifetimeMs: INTERNAL_CERTIFICATE_LIFETIME_MS,
     });
-    const encrypted: EncryptedCertificate = {
-      ...factory.describe(chainPem),
-      encryptedPem: encrypt(`${chainPem}${keyPem}`),
-    };
-    await queue.commit((state) => recordIssuedCertificate(state, requiredCertificate, encrypted));
+    return { ...factory.describe(chainPem), encryptedPem: encrypt(`${chainPem}${keyPem}`) };
   }
 
   async #ensureAuthority(): Promise<CertificateAuthority> {
@@ -255,7 +259,11 @@ export class CertificateController extends Controller {
       await dnsHook?.("present", response.name, response.value);
       return [];
     }
-    const { revision } = await queue.commit((state) => recordChallenge(state, requiredCertificate, response));
+    const isFirst = queue.state.certificate.get(requiredCertificate.name)?.encryptedPem === undefined;
+    const interim = isFirst ? await this.#signInternally(requiredCertificate) : undefined;
+    const { revision } = await queue.commit((state) =>
+      recordChallenge(state, requiredCertificate, response, interim?.encryptedPem),
+    );
     const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
     while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
     const laggingMessages = laggingNodes(revision).map((node) => `${node} has not applied the challenge response`);

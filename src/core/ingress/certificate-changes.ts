@@ -71,6 +71,7 @@ export function recordChallenge(
   state: State,
   request: RequiredCertificate,
   { token, keyAuthorization }: { readonly token: string; readonly keyAuthorization: string },
+  encryptedInterimPem?: string,
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
   const { failures, lastError, briefError } = existingRecord ?? {};
@@ -79,6 +80,7 @@ export function recordChallenge(
     ...optionalField("failures", failures),
     ...optionalField("lastError", lastError),
     ...optionalField("briefError", briefError),
+    ...optionalField("encryptedInterimPem", encryptedInterimPem),
     challenges: [{ token, answer: keyAuthorization }],
   };
   return { changes: [putChange(record)], events: [], result: undefined };
@@ -147,6 +149,7 @@ function recordKeepingCertificate(existingRecord: Certificate | undefined, reque
   if (existingRecord?.encryptedPem === undefined) return emptyRecord(existingRecord, request);
   const {
     challenges: _challenges,
+    encryptedInterimPem: _interim,
     isRenewalRequested: _isRenewalRequested,
     nextTryAtMs: _next,
     failures: _failures,

@@ -21,6 +21,11 @@ export type Certificate = {
    */
   readonly challenges?: readonly { readonly token: string; readonly answer: string }[];
   /**
+   * A certificate of the cluster's own CA, which nodes present during the challenge for a first certificate. A proxy in
+   * front may redirect the challenge to HTTPS.
+   */
+  readonly encryptedInterimPem?: string;
+  /**
    * The number of consecutive failures to issue the certificate. `lastError` is the last error, and `nextTryAtMs` is
    * the time of the next retry.
    */

@@ -24,8 +24,15 @@ function issuanceProblem({ name, state, trouble: issuanceError }: CertificateVie
     severity: state === "valid" ? "warning" : "error",
     summary: "could not be issued or renewed",
     reason: issuanceError,
-    remedy: `Check that the host name resolves to the nodes and that port 80 is open. Then run davit certificate renew ${quoteWord(name)}.`,
+    remedy: `${adviceFor(issuanceError)} Then run davit certificate renew ${quoteWord(name)}.`,
   };
+}
+
+/** Issuers quote the last URL or its status. 525 and 526 are Cloudflare's codes for a failed handshake with a node. */
+function adviceFor(issuanceError: string): string {
+  return /https:\/\/\S+\/\.well-known\/acme-challenge\/|\s52[56]\b/.test(issuanceError)
+    ? "A proxy redirects the challenge to HTTPS, and in a strict mode it refuses a node without a trusted certificate. Check that it forwards to the nodes, and exempt /.well-known/acme-challenge/ from its redirect, unless you add its origin certificate as your own."
+    : "Check that the host name resolves to the nodes and that port 80 is open.";
 }
 
 function expiryProblem(

@@ -71,10 +71,10 @@ export function buildDashboardSection(state: State): IngressRoutes | undefined {
 }
 
 /**
- * Returns a certificate's section, or undefined if it has not been issued yet. `decrypt` decrypts the stored PEM data.
+ * Returns a certificate's section, or undefined if there is nothing to present. `decrypt` decrypts the stored PEM data.
  */
 export function buildCertificateSection(
-  { id, hosts, encryptedPem }: Certificate,
+  { id, hosts, encryptedInterimPem, encryptedPem = encryptedInterimPem }: Certificate,
   decrypt: (encrypted: string) => string,
 ): CertificateRoutes | undefined {
   return encryptedPem === undefined ? undefined : { kind: "certificate", name: id, hosts, pem: decrypt(encryptedPem) };

@@ -194,3 +194,16 @@ test("a certificate that returns after its renewal time is served while its rene
   await route("auto");
   expect([served(), authority.requests.length]).toEqual([[first], 2]);
 });
+
+test("nodes present an internal certificate during the first challenge, which does not count as issued", async () => {
+  const { clock, authority, loop, queue } = start(new IssueRefusedError("no", undefined));
+  onTestFinished(() => loop.stop());
+  const record = () => queue.state.certificate.get(HOST) ?? expect.fail("no record");
+  await clock.advance(0);
+  expect(buildCertificateSection(record(), String)).toBeUndefined();
+
+  await authority.requests[0]?.publishChallenge({ kind: "http", token: "t", keyAuthorization: "t.key" });
+
+  expect(buildCertificateSection(record(), String)).toMatchObject({ hosts: [HOST], pem: "key" });
+  expect(record().encryptedPem).toBeUndefined();
+});
