@@ -170,6 +170,7 @@ function momentsOn(operations: VolumeOperations, node: Node): HoldMoment {
 async function unsafeFolderReason(operations: VolumeOperations, target: BackupTarget): Promise<string | undefined> {
   const { node, sourceVolumeName, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
   if (repository.kind === "s3" || (repository.kind === "sftp" && sftpNode === undefined)) return undefined;
+  if (isInHomeFolder(repository)) return undefined;
   const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
   if (hasOldAgent === true) return deletedFolderReason(request.path);
   const check = operations.call(sftpNode ?? repositoryNode, "checkBackupFolder", request);
@@ -181,13 +182,19 @@ async function unsafeFolderReason(operations: VolumeOperations, target: BackupTa
 async function storageOf(operations: VolumeOperations, target: BackupTarget): Promise<BackupStorage | undefined> {
   const { node, sourceVolumeName: volume, repository, repositoryNode = node, sftpNode, hasOldAgent } = target;
   const holder = repository.kind === "sftp" ? sftpNode : repositoryNode;
-  if (repository.kind === "s3" || holder === undefined || hasOldAgent === true) return undefined;
+  if (repository.kind === "s3" || isInHomeFolder(repository) || holder === undefined || hasOldAgent === true)
+    return undefined;
   const { isOnDisk } = await operations.call(holder, "checkBackupFolder", {
     path: `${repository.path}/${volume}`,
     volume,
   });
   if (isOnDisk === undefined) return undefined;
   return isOnDisk ? { kind: "disk", nodeId: holder.id } : { kind: "share" };
+}
+
+/** Only the SFTP server knows where a relative path leads. */
+function isInHomeFolder({ path }: { readonly path: string }): boolean {
+  return !`${path}/`.startsWith("/");
 }
 
 function deletedFolderReason(path: string): string | undefined {

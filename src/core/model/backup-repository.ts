@@ -23,12 +23,14 @@ const DIRECTORY = new RegExp(`^${PATH}$`, "u");
 /** Matches NODE:/PATH. Two slashes after the colon would be a URL instead. */
 const NODE = new RegExp(`^([a-zA-Z0-9][a-zA-Z0-9_.-]*):(?!//)${PATH}$`, "u");
 const USER_AND_HOST = String.raw`(?:([a-zA-Z0-9_][a-zA-Z0-9_.-]*)@)?([a-zA-Z0-9][a-zA-Z0-9.-]*)`;
-const SFTP = new RegExp(`^sftp:${USER_AND_HOST}:${PATH}$`, "u");
-const SFTP_URL = new RegExp(String.raw`^sftp://${USER_AND_HOST}(?::(\d{1,5}))?/${PATH}$`, "u");
+/** A relative path begins in the user's home. SFTP does not expand "~", and a leading number is a misplaced port. */
+const SFTP_PATH = String.raw`(?!~|\s|(?:\d+|\.\.)(?:[:/]|$))([^\p{Cc}]+)`;
+const SFTP = new RegExp(`^sftp:${USER_AND_HOST}:${SFTP_PATH}$`, "u");
+const SFTP_URL = new RegExp(String.raw`^sftp://${USER_AND_HOST}(?::(\d{1,5}))?/${SFTP_PATH}$`, "u");
 const S3 = /^s3:(?:https?:\/\/)?[a-zA-Z0-9][a-zA-Z0-9.-]*(?::\d{1,5})?\/[^\s\p{Cc}?#]+$/u;
 
 export const REPOSITORY_FORMS =
-  "/PATH, NODE:/PATH, sftp:USER@HOST:/PATH, sftp://USER@HOST:PORT//PATH or s3:https://HOST/BUCKET";
+  "/PATH, NODE:/PATH, sftp:USER@HOST:[/]PATH, sftp://USER@HOST:PORT/[/]PATH or s3:https://HOST/BUCKET";
 
 /** Returns undefined if the text matches none of the supported forms. */
 export function parseRepository(text: string): BackupRepository | undefined {
