@@ -23,6 +23,7 @@ import type { CopyTransports } from "./copy-passes.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
 import type { HoldMoment } from "./shared-moments.ts";
 import type { MomentOutcome } from "../../core/protocol/moment-calls.ts";
+import type { MomentRepository } from "./moment-snapshot.ts";
 
 /** Folders that cannot hold backups, each with what deletes its files. */
 const DELETED_FOLDERS: readonly (readonly [folder: string, deleter: string])[] = [
@@ -82,6 +83,7 @@ export type RepositoryClient = {
   /** Creates the repository with this format version, unless it exists. Returns true if it is known to be new. */
   readonly init: (target: BackupTarget, format: number) => Promise<boolean>;
   readonly run: RunRestic;
+  readonly afterHookOf: (target: BackupTarget) => MomentRepository["runAfterHook"];
   readonly momentsOn: (node: Node) => HoldMoment;
   /**
    * Returns the reason why the repository's folder is unsafe for backups, for example that its files are stored only in
@@ -145,6 +147,7 @@ export function createRepositoryClient(
       }
       return false;
     },
+    afterHookOf: (target) => afterHookOf(operations, target),
     momentsOn: (node) => momentsOn(operations, node),
     unsafeFolderReason: (target) => unsafeFolderReason(operations, target),
     storageOf: (target) => storageOf(operations, target).catch(() => undefined),
@@ -165,6 +168,12 @@ function momentsOn(operations: VolumeOperations, node: Node): HoldMoment {
       await runToCompletion(holding).catch(() => undefined);
     }
   };
+}
+
+/** The call has no signal, because the command must also run after a cancelled backup. */
+function afterHookOf(operations: VolumeOperations, target: BackupTarget): MomentRepository["runAfterHook"] {
+  const { node, volumeId, sourceVolumeName: volume } = target;
+  return (hooks) => operations.call(node, "runAfterHook", { volumeId, volume, hooks });
 }
 
 async function unsafeFolderReason(operations: VolumeOperations, target: BackupTarget): Promise<string | undefined> {

@@ -205,7 +205,7 @@ function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget,
       return await client.run(target, name, input);
     }
   };
-  return { target, run, hold: client.momentsOn(target.node), notes };
+  return { target, run, runAfterHook: client.afterHookOf(target), hold: client.momentsOn(target.node), notes };
 }
 
 function rethrowWithAdvice(error: unknown): never {

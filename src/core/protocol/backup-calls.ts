@@ -144,6 +144,11 @@ export type BackupOperations = {
   storeRepository: { request: { readonly path: string; readonly files: EmptyRepository }; result: boolean | null };
   /** Serves this node's files to restic on another node. A backup names its folder, and stops if that disk fills up. */
   serveSftp: { request: { readonly listener: PeerListener; readonly backupFolder?: string | undefined }; result: null };
+  /** Runs the `after` command, which a successful `createSnapshot` of one moment leaves out. */
+  runAfterHook: {
+    request: { readonly volumeId: string; readonly volume: string; readonly hooks: BackupHooks };
+    result: Pick<SnapshotResult, "warnings" | "notes">;
+  };
   checkBackupFolder: { request: BackupFolderRequest; result: BackupFolderResponse };
 };
 

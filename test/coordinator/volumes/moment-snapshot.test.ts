@@ -9,12 +9,18 @@ import type { SnapshotRequest } from "../../../src/core/protocol/backup-calls.ts
 import type { MomentRequest } from "../../../src/core/protocol/moment-calls.ts";
 
 /** `attempts` says what goes wrong with each snapshot. */
-type Faults = { readonly attempts?: (Partial<SnapshotResult> | Error)[]; readonly isLocked?: true };
+type Faults = {
+  readonly attempts?: (Partial<SnapshotResult> | Error)[];
+  readonly isLocked?: true;
+  readonly isCutOff?: true;
+};
 
 class FakeNode {
   readonly requests: MomentRequest[] = [];
   readonly moments = new SharedMoments();
   isBusy = true;
+  /** The snapshots and the runs of `after`, in order. */
+  readonly steps: string[] = [];
 
   readonly #hold: HoldMoment = (request, use) => {
     const startedAtMs = this.requests.push(request);
@@ -24,11 +30,13 @@ class FakeNode {
   };
 
   /** A snapshot is named after its moment, and gets a "+" when it is confirmed. */
-  async backUp(volume: string, { attempts = [], isLocked }: Faults = {}, group = "shop") {
+  async backUp(volume: string, { attempts = [], isLocked, isCutOff }: Faults = {}, group = "shop") {
     const stored = new Map<string, Snapshot>();
     const operations = {
-      createSnapshot: ({ momentId: id = "live" }: SnapshotRequest) => {
+      createSnapshot: ({ momentId: id = "live", hooks }: SnapshotRequest) => {
         const fault = attempts.shift();
+        this.steps.push(id);
+        if (hooks.after && (id === "live" || fault instanceof Error)) this.steps.push("after");
         if (fault instanceof Error) throw fault;
         stored.set(id, { id, atMs: 1, ...(id !== "live" && { isIncomplete: true }) });
         return { snapshot: id, bytes: 9, addedBytes: 1, warnings: [], notes: [], ...fault };
@@ -37,12 +45,16 @@ class FakeNode {
         if (isLocked) throw new Error("locked");
         stored.set(snapshot, { id: `${snapshot}+`, originalId: snapshot, atMs: 1, consistency: "moment" });
       },
-      recordConfirmedSnapshot: () => [...stored.values()],
+      recordConfirmedSnapshot: () => (isCutOff ? Promise.reject(new Error("cut off")) : [...stored.values()]),
       removeSnapshots: ({ snapshots }: { snapshots: string[] }) => snapshots.map((id) => stored.delete(id)),
     };
     const run = async (name: keyof typeof operations, input: never) => operations[name](input);
-    const repository = { run, hold: this.#hold } as MomentRepository;
-    const request = { volume, hooks: { services: [] }, refuseIfEmpty: true };
+    const runAfterHook: MomentRepository["runAfterHook"] = async () => {
+      this.steps.push("after");
+      return { warnings: [], notes: [] };
+    };
+    const repository = { run, runAfterHook, hold: this.#hold } as MomentRepository;
+    const request = { volume, hooks: { services: [], after: ["true"] }, refuseIfEmpty: true };
     const result = await this.moments.during(group, async (read) => {
       await Promise.resolve();
       return await createSnapshotOfMoment(repository, request, read);
@@ -80,6 +92,18 @@ test("a locked repository still gets a backup, and keeps the snapshot of one mom
   const { snapshot, stored, moment } = await new FakeNode().backUp("db", { isLocked: true });
   expect([snapshot, stored]).toEqual(["live", ["m1", "live"]]);
   expect(moment?.liveReason).toMatch(/backup m1 .*locked/);
+});
+
+test.each<[Faults, string]>([
+  [{}, "m1 after"],
+  [{ attempts: [CHANGED] }, "m1 m2 after"],
+  [{ attempts: [CHANGED, new Error("disk full")] }, "m1 m2 after"],
+  [{ isLocked: true }, "m1 live after"],
+  [{ isCutOff: true }, "m1 after"],
+])("with %j, the `after` command runs once, when nothing more is read", async (faults, steps) => {
+  const node = new FakeNode();
+  await Promise.allSettled([node.backUp("db", faults)]);
+  expect(node.steps.join(" ")).toBe(steps);
 });
 
 test("a confirmed snapshot is not foreign if only its first ID was recorded", async () => {

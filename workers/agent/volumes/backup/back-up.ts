@@ -73,8 +73,9 @@ export async function backUp(
     return await createSnapshot(restic, path, { readsAllFiles, marks });
   };
   const hookInput = { volumeId: access.volumeId, volume, hooks, signal };
-  const willRepeat = ({ change }: CreatedSnapshot): boolean => change !== undefined;
-  const { result, ...hookMessages } = await withHooks(host, hookInput, flushAndCreateSnapshot, willRepeat).catch(
+  // Until a snapshot of one moment is confirmed, another one may have to be read.
+  const defersAfter = momentId !== undefined;
+  const { result, ...hookMessages } = await withHooks(host, hookInput, flushAndCreateSnapshot, defersAfter).catch(
     async (error: unknown) => {
       // A snapshot may exist although the backup has failed, and restic would compare the next backup with it.
       if (flushedAtMs !== Infinity) await reviewFiles(path, { previousAtMs, flushedAtMs });

@@ -44,12 +44,12 @@ type HookContext = HookMessages & {
 /** `beforeFailure` is set if a command in the `before` text failed, but the text went on and ended with success. */
 type ActionOutcome<Result> = { readonly result: Result; readonly beforeFailure?: string };
 
-/** Runs `before`, `action` and `after`. Rejects if one fails. If the action will be repeated, `after` waits for that. */
+/** Runs `before`, `action` and `after`. Rejects if one fails. With `defersAfter`, `after` runs only on a failure. */
 export async function withHooks<Result>(
   host: BackupOperationDeps,
   { volumeId, volume, hooks, signal }: HookInput,
   action: (isBeforeSkipped?: boolean) => Promise<Result>,
-  willRepeat: (result: Result) => boolean = () => false,
+  defersAfter = false,
 ): Promise<HookMessages & ActionOutcome<Result>> {
   const names = (["before", "after"] as const).filter((name) => hooks[name] !== undefined);
   if (names.length === 0) return { result: await action(), warnings: [], notes: [] };
@@ -71,7 +71,7 @@ export async function withHooks<Result>(
   const [outcome] = await Promise.allSettled([runBeforeAndAction()]);
   const runAfter = async (): Promise<void> => {
     try {
-      if (outcome.status === "rejected" || !willRepeat(outcome.value.result)) await runHook(container, "after", after);
+      if (outcome.status === "rejected" || !defersAfter) await runHook(container, "after", after);
     } finally {
       await cancelFallbackUnit?.();
     }

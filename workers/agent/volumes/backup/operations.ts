@@ -27,6 +27,7 @@ import {
 } from "./snapshots.ts";
 import { stopAtReserve } from "./stop-at-reserve.ts";
 import { confirmSnapshot, recordConfirmedSnapshot } from "./confirm.ts";
+import { withHooks } from "./hooks.ts";
 
 const SFTP_SERVER_FOLDERS = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
 
@@ -63,6 +64,10 @@ export function createBackupOperations(
       const folder = location.kind === "direct" && location.url.startsWith("/") ? location.url : undefined;
       return stopAtReserve(context, { folder, isAtReserve }, (inner) => resticOperation(backUp)(inner, request));
     }),
+    runAfterHook: (context, request) =>
+      withOperationLock(context, `backups of ${request.volumeId}`, (inner) =>
+        withHooks({ ...inner, run }, { ...request, signal: inner.signal }, async () => null),
+      ),
     confirmSnapshot: resticOperation(confirmSnapshot),
     recordConfirmedSnapshot: resticOperation(recordConfirmedSnapshot),
     markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
