@@ -47,15 +47,24 @@ export class SharedMoments {
 }
 
 /** Settles each member. If the group cannot get a moment, each tries alone, so that one volume does not spoil the rest. */
-async function serve(members: readonly Member[], earlierPausesMs: readonly number[]): Promise<void> {
+async function serve(
+  members: readonly Member[],
+  earlierPausesMs: readonly number[],
+  apartFrom: readonly string[] = [],
+): Promise<void> {
   const [active, pausesMs] = [new Set(members), [...earlierPausesMs]];
   const [outcome] = await Promise.allSettled([readUntilUnchanged(active, pausesMs)]);
   const volumes = [...active].map(({ volume }) => volume);
   const hasFailed = outcome.status === "rejected" || outcome.value !== undefined;
   for (const member of active) {
-    if (hasFailed && members.length > 1) await serve([member], pausesMs);
+    if (hasFailed && members.length > 1)
+      await serve(
+        [member],
+        pausesMs,
+        volumes.filter((volume) => volume !== member.volume),
+      );
     else if (outcome.status === "rejected") member.reject(outcome.reason);
-    else member.resolve({ liveReason: outcome.value?.reason, pausesMs, volumes });
+    else member.resolve({ liveReason: outcome.value?.reason, pausesMs, volumes, apartFrom });
   }
 }
 

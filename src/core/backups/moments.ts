@@ -29,6 +29,8 @@ export type MomentResult = {
   readonly pausesMs: readonly number[];
   /** All volumes whose backups show this moment. */
   readonly volumes: readonly string[];
+  /** The volumes that should have shared this moment, but were read at another. */
+  readonly apartFrom?: readonly string[];
 };
 
 export function planMoment(state: State, volume: Volume, node: Node, run: BackupRun): MomentPlan {
@@ -80,11 +82,15 @@ export function settleMoment(
       ? { notes: ["with pause: false, it may not show one moment"], warnings: [] }
       : { futilePauses: earlier, notes: [], warnings: [liveWarning(plan.liveReason)] };
   if (result === undefined) return { notes: [], warnings: [] };
-  const { liveReason: reason, pausesMs, volumes } = result;
+  const { liveReason: reason, pausesMs, volumes, apartFrom = [] } = result;
   const pauseMs = pausesMs.length === 0 ? undefined : Math.max(...pausesMs);
   if (reason === undefined) {
     const shared = volumes.length > 1 ? ` of ${volumes.toSorted().join(" and ")}` : "";
-    return { pauseMs, notes: [`it shows one moment${shared}, ${describePauses(pausesMs)}`], warnings: [] };
+    return {
+      pauseMs,
+      notes: [`it shows one moment${shared}, ${describePauses(pausesMs)}`],
+      warnings: apartWarnings(apartFrom),
+    };
   }
   const futilePauses = pauseMs === undefined ? earlier : { count: (earlier?.count ?? 0) + 1, atMs: nowMs, reason };
   return { pauseMs, futilePauses, notes: [], warnings: [liveWarning(reason)] };
@@ -94,6 +100,13 @@ function describePauses(pausesMs: readonly number[]): string {
   const longest = `${(Math.ceil(Math.max(0, ...pausesMs) / 100) / 10).toFixed(1)} s`;
   if (pausesMs.length === 0) return "without a pause";
   return pausesMs.length === 1 ? `with a pause of ${longest}` : `with ${pausesMs.length} pauses of at most ${longest}`;
+}
+
+function apartWarnings(volumes: readonly string[]): readonly string[] {
+  if (volumes.length === 0) return [];
+  return [
+    `the backup shows another moment than that of ${volumes.toSorted().join(" and ")}, because one pause was not enough for all, so a database that spans these volumes may be damaged. Back up its dump with 'before'; for independent volumes, different schedules end this warning`,
+  ];
 }
 
 function liveWarning(reason: string): string {

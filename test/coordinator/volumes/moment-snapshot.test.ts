@@ -7,6 +7,7 @@ import { newestForeignSnapshot } from "../../../src/core/backups/foreign-snapsho
 import type { Snapshot, SnapshotResult } from "../../../src/core/model/volume-backup.ts";
 import type { SnapshotRequest } from "../../../src/core/protocol/backup-calls.ts";
 import type { MomentRequest } from "../../../src/core/protocol/moment-calls.ts";
+import { settleMoment } from "../../../src/core/backups/moments.ts";
 
 /** `attempts` says what goes wrong with each snapshot. */
 type Faults = {
@@ -129,7 +130,10 @@ test("a volume that is too large for a pause does not take the moment from its g
   const node = new FakeNode();
   const [huge, db] = await Promise.all([node.backUp("huge"), node.backUp("db")]);
   expect(huge).toMatchObject({ stored: ["live"], moment: { liveReason: "too large" } });
-  expect(db.moment).toEqual({ pausesMs: [100], volumes: ["db"] });
+  expect(db.moment).toEqual({ pausesMs: [100], volumes: ["db"], apartFrom: ["huge"] });
+  expect(settleMoment({ kind: "moment", group: "shop" }, db.moment, undefined, 0).warnings.join()).toContain(
+    "another moment than that of huge",
+  );
 });
 
 test("backups that fail before or during the moment do not hold up their group", async () => {
