@@ -23,6 +23,7 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import type { DavitClient } from "../../client/types.ts";
 import { findRemovedLogTarget } from "../logs/removed.ts";
+import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
 
 const FILE_ARGUMENT = singleRefArgument(
   "FILE",
@@ -30,7 +31,8 @@ const FILE_ARGUMENT = singleRefArgument(
 );
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
-type DeployFlags = Omit<FunctionFlags, "staysBundled"> &
+type DeployFlags = YesFlag &
+  Omit<FunctionFlags, "staysBundled"> &
   WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
 
 const deploy = buildCommand<DeployFlags, [string], CliContext>({
@@ -41,10 +43,11 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   },
   parameters: {
     positional: FILE_ARGUMENT,
-    aliases: { e: "env" },
+    aliases: { e: "env", y: "yes" },
     flags: {
       ...FUNCTION_FLAGS,
       ...WAIT_FLAGS,
+      yes: YES_FLAG,
       dryRun: booleanFlag("show the plan, change nothing"),
       json: JSON_FLAG,
     },
@@ -68,9 +71,9 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
       functionName: name,
       isNamedAfterFolder: flags.name === undefined,
     };
-    if (!(await confirmDeployment(this, deployment, flags))) return;
+    if (!(await confirmDeployment(unlessYes(this, flags), deployment, flags))) return;
     if (!keepsSettings) await checkKeepsData(this, { name, path, flags }, hint);
-    if (!(await confirmLosses(this, name, update, flags.dryRun))) return;
+    if (!(await confirmLosses(unlessYes(this, flags), name, update, flags.dryRun))) return;
     await deployStack(this, { ...loaded, directory: dirname(sourcePath), project }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },

@@ -3,6 +3,10 @@
 import { DavitError } from "../../core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
+import { booleanFlag } from "../flags.ts";
+
+export const YES_FLAG = booleanFlag("do not ask; another project's stack is then refused");
+export type YesFlag = { readonly yes: boolean };
 
 export type Conflict = {
   readonly stack: string;
@@ -27,4 +31,9 @@ export async function ask(context: CliContext, conflict: Conflict, question: str
   printInfo(context, "nothing was changed");
   context.process.exitCode = EXIT.failed;
   return false;
+}
+
+/** With --yes, a command decides as it does without a terminal: it warns, or refuses to touch another project's stack. */
+export function unlessYes(context: CliContext, { yes }: Partial<YesFlag>): CliContext {
+  return yes === true ? { ...context, canPrompt: false } : context;
 }

@@ -13,19 +13,20 @@ import { type CliContext, printInfo } from "../context.ts";
 import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
 import { confirmFolderStack } from "./other-project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
+import { YES_FLAG, type YesFlag } from "./conflict.ts";
 
 type OpenArchive = (direction: "download" | "upload", path: string) => Promise<ExecStream>;
 
 const COPY_OPTIONS = { recursive: true, verbatimSymlinks: true, preserveTimestamps: true } as const;
 
-export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [string, string], CliContext>({
+export const cp = buildCommand<ProjectFlags & YesFlag & { readonly index?: number }, [string, string], CliContext>({
   docs: {
     brief: "copy files from or to a service's containers: davit cp web:/app/log.txt .",
     fullDescription:
       "Copies a file or directory from the first running task of a service, or into all its running tasks. 'DIR/.' copies the contents of a directory. The local path '-' means a tar archive on standard input or output. An overwritten file keeps its owner, and a new file in a volume belongs to the program's user. Files outside volumes are lost when a task is replaced.",
   },
   parameters: {
-    aliases: PROJECT_ALIASES,
+    aliases: { ...PROJECT_ALIASES, y: "yes" },
     positional: {
       kind: "tuple",
       parameters: [
@@ -33,7 +34,7 @@ export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [stri
         { parse: String, placeholder: "TARGET", brief: "a local path, or SERVICE:PATH" },
       ],
     },
-    flags: { index: INDEX_FLAG, ...PROJECT_FLAGS },
+    flags: { index: INDEX_FLAG, ...PROJECT_FLAGS, yes: YES_FLAG },
   },
   async func(flags, source, target) {
     const [from, to] = [parseContainerPath(source), parseContainerPath(target)];

@@ -20,15 +20,17 @@ import {
 import { confirmFolderStack } from "./other-project.ts";
 import { findRunSource, type RunSourceFlags } from "./run-source.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
+import { YES_FLAG, type YesFlag } from "./conflict.ts";
 
-type CommonFlags = ProjectFlags & {
-  readonly interactive: boolean;
-  readonly tty?: boolean;
-  readonly noTty: boolean;
-  readonly env?: readonly string[];
-  readonly user?: string;
-  readonly workdir?: string;
-};
+type CommonFlags = ProjectFlags &
+  YesFlag & {
+    readonly interactive: boolean;
+    readonly tty?: boolean;
+    readonly noTty: boolean;
+    readonly env?: readonly string[];
+    readonly user?: string;
+    readonly workdir?: string;
+  };
 
 const COMMON_FLAGS = {
   ...EXEC_FLAGS,
@@ -45,8 +47,9 @@ const COMMON_FLAGS = {
   noTty: booleanFlag("do not allocate a terminal"),
   env: repeatableFlag("K=V", "set an environment variable; with only a name, the value comes from your shell"),
   ...PROJECT_FLAGS,
+  yes: YES_FLAG,
 } as const;
-const ALIASES = { i: "interactive", t: "tty", T: "noTty", e: "env", u: "user", w: "workdir" } as const;
+const ALIASES = { i: "interactive", t: "tty", T: "noTty", e: "env", u: "user", w: "workdir", y: "yes" } as const;
 
 export const exec = buildCommand<CommonFlags & { readonly index?: number }, string[], CliContext>({
   docs: {

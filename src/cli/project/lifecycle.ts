@@ -20,13 +20,14 @@ import {
   type ProjectFlags,
   requireProject,
 } from "./project.ts";
+import { YES_FLAG, type YesFlag } from "./conflict.ts";
 
-type Flags = ProjectFlags & Omit<WaitFlags, "waitMonitor">;
+type Flags = ProjectFlags & YesFlag & Omit<WaitFlags, "waitMonitor">;
 
 const PARAMETERS = {
-  aliases: PROJECT_ALIASES,
+  aliases: { ...PROJECT_ALIASES, y: "yes" },
   positional: OPTIONAL_SERVICES_ARGUMENT,
-  flags: { ...PROJECT_FLAGS, detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
+  flags: { ...PROJECT_FLAGS, yes: YES_FLAG, detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
 } as const;
 
 export const stop = buildCommand<Flags, string[], CliContext>({

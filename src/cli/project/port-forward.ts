@@ -17,8 +17,9 @@ import {
 } from "./project.ts";
 import { confirmFolderStack } from "./other-project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
+import { YES_FLAG, type YesFlag } from "./conflict.ts";
 
-type Flags = ProjectFlags & { readonly index?: number; readonly address: string };
+type Flags = ProjectFlags & YesFlag & { readonly index?: number; readonly address: string };
 type PortPair = { readonly local: number; readonly remote: number };
 
 export const portForward = buildCommand<Flags, string[], CliContext>({
@@ -28,7 +29,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
       "Listens on this machine until Ctrl-C, and passes each TCP connection on to a running task of the service. '15432:5432' listens on another local port, and ':5432' on any free one.",
   },
   parameters: {
-    aliases: PROJECT_ALIASES,
+    aliases: { ...PROJECT_ALIASES, y: "yes" },
     positional: {
       ...variadicRefArgument(
         "SERVICE [LOCAL:]PORT",
@@ -47,6 +48,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
       },
       index: INDEX_FLAG,
       ...PROJECT_FLAGS,
+      yes: YES_FLAG,
     },
   },
   async func(flags, name = "", ...portTexts) {

@@ -28,7 +28,7 @@ export const rollback = buildCommand<RollbackFlags, [string?], CliContext>({
       "Returns what the last deployment of this folder's stack or function changed to its previous version. Numbers of replicas and the data in volumes stay as they are.",
   },
   parameters: {
-    aliases: PROJECT_ALIASES,
+    aliases: { ...PROJECT_ALIASES, y: "yes" },
     positional: { kind: "tuple", parameters: [{ ...NAME_ARGUMENT, optional: true }] },
     flags: ROLLBACK_FLAGS,
   },

@@ -14,12 +14,14 @@ import { uploadFolders } from "../stack/upload-folders.ts";
 import { confirmEnvFiles } from "./env-files.ts";
 import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
 import { withoutAutomatic } from "../stack/older-coordinator.ts";
+import { unlessYes, type YesFlag } from "./conflict.ts";
 
-export type RunSourceFlags = ProjectFlags & {
-  readonly deployed: boolean;
-  readonly build: boolean;
-  readonly profile?: readonly string[];
-};
+export type RunSourceFlags = ProjectFlags &
+  Partial<YesFlag> & {
+    readonly deployed: boolean;
+    readonly build: boolean;
+    readonly profile?: readonly string[];
+  };
 
 /**
  * `name` is the full name of the service. `template` is the ID under which the coordinator holds the definition from
@@ -38,7 +40,7 @@ export async function findRunSource(
   const options = { ...toComposeFlags(flags), requestedServices: [name] };
   const compose = usesFile ? await readCompose(context, options, createVolumeFinder(context)) : undefined;
   if (compose?.stack.services.some((service) => service.name === `${compose.stack.name}_${name}`))
-    return (await confirmEnvFiles(context, compose))
+    return (await confirmEnvFiles(unlessYes(context, flags), compose))
       ? await uploadComposeService(context, flags, compose, name)
       : undefined;
   const service = await findService(context, flags, name);

@@ -25,6 +25,7 @@ import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/pending-deletions.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { renderPlan } from "./deploy.ts";
+import { YES_FLAG, type YesFlag } from "../project/conflict.ts";
 
 /** davit stack ls */
 const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -139,10 +140,11 @@ export async function removeStack(
 
 export const ROLLBACK_FLAGS = {
   ...PROJECT_FLAGS,
+  yes: YES_FLAG,
   ...WAIT_FLAGS,
   dryRun: booleanFlag("show the plan, change nothing"),
 } as const;
-export type RollbackFlags = ProjectFlags & WaitFlags & { readonly dryRun: boolean };
+export type RollbackFlags = ProjectFlags & YesFlag & WaitFlags & { readonly dryRun: boolean };
 
 /** davit stack rollback [STACK] */
 const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
@@ -152,7 +154,7 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
       "Returns every service that the last deployment or service update changed to its previous version. Numbers of replicas and the data in volumes stay as they are, and a migration that has completed does not run again. Services that the deployment created stay, and services that it removed do not come back.",
   },
   parameters: {
-    aliases: PROJECT_ALIASES,
+    aliases: { ...PROJECT_ALIASES, y: "yes" },
     positional: optionalRefArgument("STACK", "name of the stack (default: this folder's)", completeStackNames),
     flags: ROLLBACK_FLAGS,
   },

@@ -50,8 +50,10 @@ import { isAnyAddress } from "../../core/model/published-port.ts";
 import { warnOfStaleImages } from "./stale-images.ts";
 import { warnOfSourceMounts } from "./source-mounts.ts";
 import { describeOrder } from "../../client/update-order.ts";
+import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
 
-type DeployFlags = ComposeFlags &
+type DeployFlags = YesFlag &
+  ComposeFlags &
   WaitFlags & {
     readonly build: boolean;
     readonly pull: boolean;
@@ -69,7 +71,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services and the ones that must complete before them, such as a migration; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
   },
   parameters: {
-    aliases: { f: "file", p: "name" },
+    aliases: { f: "file", p: "name", y: "yes" },
     positional: {
       ...variadicRefArgument("SERVICE", "deploy only these services of the Compose file", completeProjectServiceNames),
       minimum: 0,
@@ -84,6 +86,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       expires: EXPIRES_FLAG,
       pull: booleanFlag("update the services whose tag has a newer image in its registry"),
       forceRecreate: booleanFlag("also replace the tasks of unchanged services"),
+      yes: YES_FLAG,
       dryRun: booleanFlag("show the plan, change nothing"),
       json: JSON_FLAG,
     },
@@ -106,8 +109,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       (key) => `${loadedStack.name}_${key}`,
     );
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
-    if (!(await confirmDeployment(this, deployment, flags))) return;
-    if (!(await confirmEnvFiles(this, selected, flags))) return;
+    if (!(await confirmDeployment(unlessYes(this, flags), deployment, flags))) return;
+    if (!(await confirmEnvFiles(unlessYes(this, flags), selected, flags))) return;
     const inputs = { env: describeEnv(this, compose) };
     const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
       const stack = withSecrets(await buildImages(context, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
