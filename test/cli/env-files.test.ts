@@ -27,6 +27,11 @@ test.each(["deploy -d -p staging", "run -p staging web true"])(
   },
 );
 
+test("with --yes, other env files cause a warning and no question", async () => {
+  const { davit } = await twoStacks();
+  expect(await davit("deploy -d -p staging --yes", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
+});
+
 test("without a terminal, other env files cause a warning, until the whole stack is deployed with them", async () => {
   const { davit, harness } = await twoStacks();
   const cli = harness();

@@ -18,6 +18,8 @@ async function fullCluster() {
   const serving = await serve();
   const { client, backend } = serving;
   const cwd = dirname(serving.socketPath);
+  // The store compares this time with those of real files.
+  backend.model.nowMs = Date.now();
   backend.model.node("n1");
   backend.disk.freeBytes = UPLOAD_RESERVE_BYTES + 4.5 * IMAGE_BYTES;
   const run = async (line: string, as = client) => {
@@ -103,7 +105,7 @@ test("a push that cannot fit removes nothing, and the status shows it until a pu
 test("an old image also gives way if only the standby has no room", async () => {
   const { backend, run, push, tags } = await fullCluster();
   for (const name of ["n2", "n3"]) backend.model.node(name);
-  console.log(await run("standby add n2"));
+  await run("standby add n2");
   backend.disk.freeBytes *= 2;
   backend.pair.onLayers = () => {
     if (backend.model.state.image.size > 3) throw new NoRoomError(IMAGE_BYTES, "on its standby");
