@@ -4,13 +4,12 @@
 
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { mkdir, open, readdir, rename, rm, stat, utimes } from "node:fs/promises";
+import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, digestHex, type ImageBlob, type ImageContent, UPLOAD_RESERVE_BYTES } from "../core/model/image.ts";
 import type { BlobSource } from "./config.ts";
 import { type ByteStream, readRange } from "./streams.ts";
-import { measureDisk } from "../system/disk.ts";
 
 const PARTIAL_SUFFIX = ".part";
 /** How long an interrupted push can be resumed. */
@@ -250,6 +249,11 @@ export class BlobStore implements BlobSource {
   #partialPath(digest: string, uploader: string | undefined): string {
     return `${this.#path(digest)}${uploader === undefined ? "" : `.${uploader}`}${PARTIAL_SUFFIX}`;
   }
+}
+
+async function measureDisk(folder: string): Promise<{ readonly freeBytes: number }> {
+  const { bavail, bsize } = await statfs(folder);
+  return { freeBytes: bavail * bsize };
 }
 
 function sizeOfFile(path: string): Promise<number | undefined> {

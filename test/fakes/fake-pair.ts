@@ -64,12 +64,15 @@ export class FakePair {
   }
 
   #member(): StandbyOperationsInput["member"] {
+    const findStandby = () => this.#state().node.get(this.row?.standby ?? "");
     const hasRow = (): boolean => this.row !== undefined;
     return {
       get hasStandby() {
         return hasRow();
       },
-      standbyNode: undefined,
+      get standbyNode() {
+        return findStandby();
+      },
       status: () => this.#status(),
       addStandby: async ({ primary, standby, witness }) => {
         this.row = { id: "pair", term: 1, primary, standby, votes: [], ...(witness && { preferredWitness: witness }) };

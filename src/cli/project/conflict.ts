@@ -5,7 +5,7 @@ import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { booleanFlag } from "../flags.ts";
 
-export const YES_FLAG = booleanFlag("do not ask; another project's stack is then refused");
+export const YES_FLAG = booleanFlag("do not ask for confirmation");
 export type YesFlag = { readonly yes: boolean };
 
 export type Conflict = {
