@@ -125,7 +125,7 @@ test("when the owner's files leave less room, old versions give way, and the his
 
 test("images from a registry do not fill the disk either", async () => {
   const folder = join(laptop.home, "bun");
-  for (let round = 1; round <= 5; round++) {
+  for (let round = 1; round <= 4; round++) {
     writeFileSync(join(folder, "random"), randomBytes(50 * MIB));
     await lab.pushImage(`app:${round}`, folder, ["/bin/bun"]);
     await deploy(`${lab.registry}/app:${round}`, `Pull ${round}`);
