@@ -130,4 +130,8 @@ test("images from a registry do not fill the disk either", async () => {
     await lab.pushImage(`app:${round}`, folder, ["/bin/bun"]);
     await deploy(`${lab.registry}/app:${round}`, `Pull ${round}`);
   }
+
+  const tags = await lab.on("n1", `docker image ls --format "{{.Tag}}" ${lab.registry}/app`);
+  expect(tags.split("\n")).not.toContain("1");
+  expect(freeMiB()).toBeGreaterThan(200);
 });
