@@ -118,7 +118,9 @@ describe("a bare host", () => {
     );
     const notes: string[] = [];
     await join({ host: address }, ({ message }) => notes.push(message));
-    expect(notes.filter((note) => note.includes("the SSH server does not allow"))).toHaveLength(2);
+    expect(
+      notes.find((note) => note.includes("the host can join"))?.match(/the SSH server does not allow/g),
+    ).toHaveLength(2);
     const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
     const stream = await own.openControlStream(nodeAt(address, hostKey));
     const frame = await new Promise((resolve) => stream.onFrame(resolve));
