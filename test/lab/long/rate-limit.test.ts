@@ -51,7 +51,6 @@ test("init waits for another apt-get update, and protects the cluster", async ()
   const onOutput = (output: string) =>
     void (output.includes("waiting for process") && lab.shell("n3", "touch /run/go"));
   const { exitCode, stdout, stderr } = await laptop.davit(["init", ...logins.slice(0, 3), ...AGREED], { onOutput });
-  console.log(stderr, stdout);
   expect([exitCode, stderr]).toEqual([0, expect.stringContaining("waiting for process")]);
   expect(stdout).toContain("protected: any one machine may fail");
 }, 900_000);
@@ -114,6 +113,13 @@ test("standby rm goes to the primary, although the context lists the standby fir
   expect(existsSync(lab.pathOf("n1", INSTALLED_DATA_DIR))).toBe(false);
   for (const host of HOSTS) await laptop.must(["node", "rm", host, "--yes"]);
   expect(HOSTS.filter((host) => existsSync(lab.pathOf(host, AGENT_BINARY)))).toEqual([]);
-  for (const host of ["n1", "n2"])
-    console.log(await lab.on(host, "find / -xdev -name '*davit*' -prune -not -path '/tmp/*'"));
+  for (const host of ["n1", "n2"]) {
+    // The last steps of "Removing davit" in docs/install.md.
+    await lab.on(host, "systemctl disable --now davit");
+    await lab.on(
+      host,
+      `rm -rf /usr/local/bin/davit* /etc/default/davit /etc/systemd/system/davit.service* ${INSTALLED_DATA_DIR}`,
+    );
+    expect(await lab.on(host, "find /etc /usr /var/lib -xdev -name '*davit*'")).toBe("");
+  }
 });
