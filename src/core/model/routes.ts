@@ -88,6 +88,8 @@ export type Endpoint = {
    * agents ignore it.
    */
   readonly excludedNetworks?: readonly string[];
+  /** The task was given up with its node, so other nodes end their connections to it. Older agents ignore it. */
+  readonly isAbandoned?: true;
 };
 
 /** Returns the networks that a task is in, with its service's aliases in each. */

@@ -32,6 +32,15 @@ export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: bo
 }
 
 /**
+ * Whether a task on a lost node has been replaced. A dead host sends no reset, so its clients would wait for a quarter
+ * of an hour. An edge site may be working without its link, so its tasks are left alone.
+ */
+export function isAbandoned(state: State, { nodeId, desired }: Task): boolean {
+  if (nodeId === undefined || desired === "running") return false;
+  return isStoredAsLost(state, nodeId) && state.node.get(nodeId)?.edge === undefined;
+}
+
+/**
  * Returns the state of one endpoint. Tasks of jobs are members of their networks but get no connections.
  * `deregistration` is set once a planned stop has begun. `isLastServing` keeps a stopping task in use, because no other
  * task can serve requests.

@@ -19,7 +19,7 @@ import {
   type ServiceSpec,
 } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
+import { isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
 import { withoutOneOffSuffix } from "../model/one-off-name.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
@@ -49,6 +49,7 @@ export function buildServiceSection(
     return undefined;
   const { spec } = currentVersion;
   const endpointStates = endpointStatesOf(state, endpointTasks, isJobMode(spec.mode));
+  const isServed = endpointStates.includes("in");
   const excludedByVersion = excludedNetworksOf(state, spec.stack, versions);
   return {
     kind: "service",
@@ -73,9 +74,10 @@ export function buildServiceSection(
       : { waking: spec.scale.ports.filter(isPort) }),
     ...(spec.scale?.sleep === "light" && service?.idleReplicas !== undefined ? { isFrozen: true } : {}),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
-    endpoints: endpointTasks.map((task, index) =>
-      endpointOf(task, endpointStates[index] ?? "waiting", excludedByVersion.get(task.specVersion)),
-    ),
+    endpoints: endpointTasks.map((task, index) => ({
+      ...endpointOf(task, endpointStates[index] ?? "waiting", excludedByVersion.get(task.specVersion)),
+      ...(isServed && endpointStates[index] === "out" && isAbandoned(state, task) && { isAbandoned: true as const }),
+    })),
   };
 }
 

@@ -72,6 +72,18 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 in", "2 in"]);
   });
 
+  test("connections to a task on a lost node are given up only once it is replaced and another task serves", () => {
+    const world = running(2);
+    const [first, second] = world.tasks("web").map((task) => present(task));
+    const isAbandoned = () => routesOf(world)?.endpoints[0]?.isAbandoned === true;
+    world.lose(first?.nodeId ?? asId(""));
+    expect(isAbandoned()).toBe(false);
+    world.state.task.set(first?.id ?? "", { ...present(first), desired: "shutdown" });
+    expect(isAbandoned()).toBe(true);
+    world.status(second?.id ?? asId(""), { healthy: false });
+    expect(isAbandoned()).toBe(false);
+  });
+
   test("a task on a lost node stays in load balancing if it was last reported ready and no task is ready elsewhere", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");

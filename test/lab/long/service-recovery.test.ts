@@ -10,6 +10,9 @@ import { ProjectFolder } from "../project-folder.ts";
 
 const WAIT_MS = 120_000;
 const BACKED_UP = ["data", "log", "files", "ledger"];
+/** Keeps a connection to the database open, and uses it when /use appears. */
+const POOLED_CLIENT =
+  "{ until [ -e /use ]; do sleep 1; done; echo query; sleep 3600; } | { busybox nc db 8080; echo >/ended; }";
 const lab = testLab();
 let cluster: Cluster;
 let shop: ProjectFolder;
@@ -32,6 +35,7 @@ beforeAll(async () => {
     db: mounting("data:/data", "log:/log", "./db.conf:/db.conf"),
     web: mounting("files:/files", "cache:/cache"),
     worker: mounting("cache:/cache"),
+    client: { image: shop.image("v1"), deploy: { placement: { constraints: ["node.hostname == n1"] } } },
     bank: { ...mounting("ledger:/ledger"), "x-davit": { on_lease_lost: "stop" } },
   };
   shop.write("db.conf", "settings");
@@ -55,6 +59,13 @@ test("a backup on the volume's own disk is a problem, and a volume without a bac
 });
 
 test("a service that must never run twice starts by itself after the command, once its old lease has expired", async () => {
+  const [container] = await lab.containers("n1", "davit.stack=shop");
+  await lab.on("n1", `docker exec -d ${container?.Id} sh -c '${POOLED_CLIENT}'`);
+  await waitUntil(
+    "it has connected",
+    WAIT_MS,
+    async () => (await lab.on("n1", "conntrack -L -p tcp --dport 8080 --state ESTABLISHED")) !== "",
+  );
   await lab.crash("n3");
   await waitUntil("there is a remedy", WAIT_MS, async () => (await firstCommandFor("shop_bank")).includes("volume"));
   await shop.must(`${await firstCommandFor("shop_bank")} --yes --detach`);
@@ -77,6 +88,13 @@ test.each([
   expect(command).toBe(`davit volume restore ${volumes} --node n2`);
   expect(await shop.must(`${command} --yes`)).not.toContain("also mounts");
   expect(await shop.must(`davit exec ${service} ${read}`)).toBe(content);
+});
+
+test("a client's open connection to the dead host ends when it is used, so that the client connects again", async () => {
+  const hasEnded = async () => (await shop.run("davit exec client cat /ended")).exitCode === 0;
+  expect(await hasEnded()).toBe(false);
+  await shop.must("davit exec client sh -c 'echo >/use'");
+  await waitUntil("the connection has ended", WAIT_MS, hasEnded);
 });
 
 test("only the lost node is left as a problem, and it runs none of the services when it returns", async () => {

@@ -440,8 +440,12 @@ export class FirewallController implements NetworkController {
   }
 }
 
-function addressesOf(view: NetworkView): ReadonlySet<string> {
-  return new Set(view.services.flatMap((service) => service.endpoints.map(({ address }) => address)));
+/** Returns the addresses whose open connections may continue. */
+function addressesOf({ services, node }: NetworkView): ReadonlySet<string> {
+  const endpoints = services.flatMap((service) => service.endpoints);
+  return new Set(
+    endpoints.filter(({ isAbandoned, nodeId }) => !isAbandoned || nodeId === node.nodeId).map(({ address }) => address),
+  );
 }
 
 function activeAddressesOf(view: NetworkView): ReadonlySet<string> {
