@@ -42,10 +42,16 @@ async function untilStatusSays(text: string): Promise<void> {
 }
 
 async function deployOnFirstHost(tag: string): Promise<string> {
-  const web = { image: `${lab.registry}/web:${tag}`, deploy: { placement: { constraints: ["node.hostname == n1"] } } };
+  const web = {
+    image: `${lab.registry}/web:${tag}`,
+    environment: { TAG: tag },
+    deploy: { placement: { constraints: ["node.hostname == n1"] } },
+  };
   writeFileSync(join(laptop.home, "compose.yaml"), JSON.stringify({ name: "one", services: { web } }));
   await laptop.must(["deploy"]);
-  return await laptop.must(["exec", "web", "cat", "/www/index.html"]);
+  const stdin = "x".repeat(5_000_000);
+  expect((await laptop.must(["exec", "-T", "web", "cat"], { stdin })).length).toBe(stdin.length);
+  return await laptop.must(["exec", "web", "sh", "-c", "echo $TAG"]);
 }
 
 test("with AllowUsers, the coordinator's own host works on, and the remedy for another host names the setting", async () => {
