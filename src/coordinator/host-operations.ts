@@ -14,7 +14,7 @@ import type { State } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
 import type { Log } from "../ports/log.ts";
-import { HandshakeLimits } from "../ssh/handshake-limits.ts";
+import { DialPolicy } from "../ssh/dial-policy.ts";
 import { deleteVolume, filesSince } from "../ssh/volumes/host-volumes.ts";
 import { createKeyPair } from "../ssh/key-pair.ts";
 import { NodeLinks } from "../ssh/node-links.ts";
@@ -59,19 +59,19 @@ import { OWN_NODE } from "../ssh/own-node.ts";
 /** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */
 export type SshConnections = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
-  readonly handshakeLimits: HandshakeLimits;
+  readonly dialPolicy: DialPolicy;
   readonly links: NodeLinks;
 };
 
 /** What all SSH connections of one process share, because a host's rate limit counts them together. */
-export type SharedSsh = { readonly handshakeLimits: HandshakeLimits; readonly pool?: ConnectionPool };
+export type SharedSsh = { readonly dialPolicy: DialPolicy; readonly pool?: ConnectionPool };
 
 /** Edge nodes can be reached only with `edge`, which reads their gateways from the current state. */
 export function openSshConnections(
   state: State,
   decrypt: (encrypted: string) => string,
   edge?: { readonly currentState: () => State; readonly clock: Clock },
-  shared: SharedSsh = { handshakeLimits: new HandshakeLimits() },
+  shared: SharedSsh = { dialPolicy: new DialPolicy() },
 ): SshConnections {
   const key = state.clusterKey.get("cluster");
   invariant(key !== undefined, "an initialised cluster has an SSH key");
@@ -82,7 +82,7 @@ export function openSshConnections(
     ...shared,
     ...(edge && { edge: { routeOf: (id: string) => edgeRouteOf(edge.currentState(), id), clock: edge.clock } }),
   });
-  return { clusterKey, handshakeLimits: shared.handshakeLimits, links };
+  return { clusterKey, dialPolicy: shared.dialPolicy, links };
 }
 
 function edgeRouteOf(state: State, id: string): EdgeRoute | undefined {

@@ -6,7 +6,7 @@ import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type Login, prepareAuthentication } from "./authentication.ts";
 import { ConnectError } from "./connect-error.ts";
-import type { HandshakeLimits } from "./handshake-limits.ts";
+import type { DialPolicy } from "./dial-policy.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
 import { type HostKeyRule, type SshTarget } from "./target.ts";
 import type { SshAddress } from "../core/model/records.ts";
@@ -34,7 +34,7 @@ export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 2_200, maxMissed: 2 }
 export const TRANSFER_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, maxMissed: 6 };
 
 export type ConnectOptions = {
-  readonly handshakeLimits: HandshakeLimits;
+  readonly dialPolicy: DialPolicy;
   /** True for a command's own login, which no loop repeats. It may fail with a `RateLimitError`. */
   readonly isForUser?: boolean;
   readonly keepAlive: KeepAlive;
@@ -72,9 +72,7 @@ export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOp
     for (const hop of hops) {
       const through = previousConnection;
       const dial = { ...hop, through: through?.target, isForUser: options.isForUser === true };
-      previousConnection = await options.handshakeLimits.dial(dial, () =>
-        openHop(hop, through, openConnections, options),
-      );
+      previousConnection = await options.dialPolicy.dial(dial, () => openHop(hop, through, openConnections, options));
       openConnections.push(previousConnection);
     }
   } catch (error) {
@@ -116,7 +114,7 @@ async function openHop(
       ? await (hop.openStream?.() ?? openSocket(target, options.connectTimeoutMs))
       : wrapTunnel(await forward(previousHop, target, options.connectTimeoutMs));
   try {
-    return await options.handshakeLimits.run(`${target.host}:${target.port}`, () =>
+    return await options.dialPolicy.handshake(`${target.host}:${target.port}`, () =>
       handshake(hop, socket, [...jumpConnections], options),
     );
   } catch (error) {

@@ -4,7 +4,7 @@
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { type DialHistory, isRecent } from "./dial-rules.ts";
-import type { DialHistories } from "./handshake-limits.ts";
+import type { DialHistories } from "./dial-policy.ts";
 
 export function userDialHistories({
   XDG_CACHE_HOME,

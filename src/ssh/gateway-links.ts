@@ -6,7 +6,7 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
 import { ConnectError } from "./connect-error.ts";
 import { connect, type Connection, forward, type Hop, isForwardingProhibited, type KeepAlive } from "./connection.ts";
-import { HandshakeLimits } from "./handshake-limits.ts";
+import { DialPolicy } from "./dial-policy.ts";
 import { wrapChannel } from "./wrap-channel.ts";
 
 export type Gateway = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
@@ -72,7 +72,7 @@ export class GatewayLinks {
   /** For each edge node, the gateway through which it was reached last. */
   readonly #lastGatewayIds = new Map<string, string>();
   /** Edge nodes have limits of their own, so that their slow logins never delay those of other nodes. */
-  readonly #handshakeLimits = new HandshakeLimits();
+  readonly #dialPolicy = new DialPolicy();
 
   constructor(connectToGateway: (gateway: Gateway, keepAlive: KeepAlive) => Promise<Connection>) {
     this.#connectToGateway = connectToGateway;
@@ -130,7 +130,7 @@ export class GatewayLinks {
       throw new DavitError("ssh_failed", `the gateway is not available: ${reasonOf(cause)}`, { cause });
     });
     const connection = await connect([hop], {
-      handshakeLimits: this.#handshakeLimits,
+      dialPolicy: this.#dialPolicy,
       keepAlive: edgeKeepAliveOf(route.leaseMs, purpose),
       ...edgeTimeoutsOf(route.leaseMs),
       relay,

@@ -22,7 +22,7 @@ import { BandwidthLimit } from "./bandwidth-limit.ts";
 import type { Clock } from "../ports/clock.ts";
 import { type ConnectionPurpose, type EdgeRoute, edgeTimeoutsOf, type Gateway, GatewayLinks } from "./gateway-links.ts";
 import { openFrameStream } from "./frame-stream.ts";
-import type { HandshakeLimits } from "./handshake-limits.ts";
+import type { DialPolicy } from "./dial-policy.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
@@ -64,7 +64,7 @@ type Timeouts = { readonly normal: number; readonly slow: number };
 export type NodeLinksInput = {
   /** PEM text of the cluster's private key. */
   readonly privateKey: string;
-  readonly handshakeLimits: HandshakeLimits;
+  readonly dialPolicy: DialPolicy;
   /** A pool that others use too, and that its owner closes. */
   readonly pool?: ConnectionPool;
   readonly ownNode?: OwnNode;
@@ -359,9 +359,9 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   #connectOptions(keepAlive: KeepAlive, isSlowHost = false): ConnectOptions {
-    const { handshakeLimits, handshakeTimeoutsMs = TIMEOUTS_MS } = this.#input;
+    const { dialPolicy, handshakeTimeoutsMs = TIMEOUTS_MS } = this.#input;
     return {
-      handshakeLimits,
+      dialPolicy,
       keepAlive,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       handshakeTimeoutMs: isSlowHost ? handshakeTimeoutsMs.slow : handshakeTimeoutsMs.normal,

@@ -3,10 +3,10 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import { optionalField } from "../core/model/optional-field.ts";
-import { JOIN_TIMEOUTS } from "./bootstrap/user-connection.ts";
+import { USER_LOGIN_OPTIONS } from "./bootstrap/user-connection.ts";
 import type { ResolveOptions, UserHop, UserRoute } from "./config/resolve.ts";
 import { connect, type Connection, type Hop, TRANSFER_KEEP_ALIVE } from "./connection.ts";
-import { HandshakeLimits } from "./handshake-limits.ts";
+import { DialPolicy } from "./dial-policy.ts";
 import { hostKeyError } from "./host-keys.ts";
 import { askOnTerminal, type AskPassphrase, Keyring } from "./keys/keyring.ts";
 import { openProxyCommand } from "./proxy-command.ts";
@@ -35,11 +35,11 @@ class UserLogins {
   readonly keyring = new Keyring();
   readonly #environment: Environment;
   readonly #connections = new Map<string, Promise<Connection>>();
-  readonly #handshakeLimits: HandshakeLimits;
+  readonly #dialPolicy: DialPolicy;
 
   constructor(environment: Environment) {
     this.#environment = environment;
-    this.#handshakeLimits = new HandshakeLimits(userDialHistories(environment));
+    this.#dialPolicy = new DialPolicy(userDialHistories(environment));
   }
 
   isConnected({ jumps, target }: UserRoute): boolean {
@@ -81,9 +81,9 @@ class UserLogins {
   #open(name: string, hop: Hop, jumpConnections: readonly Connection[]): Promise<Connection> {
     const forget = (): void => void (this.#connections.get(name) === opening && this.#connections.delete(name));
     const opening: Promise<Connection> = connect([hop], {
-      handshakeLimits: this.#handshakeLimits,
+      dialPolicy: this.#dialPolicy,
       keepAlive: TRANSFER_KEEP_ALIVE,
-      ...JOIN_TIMEOUTS,
+      ...USER_LOGIN_OPTIONS,
       ...optionalField("relay", jumpConnections.at(-1)),
     }).then((connection) => ({ ...connection, jumpConnections, close: () => (forget(), connection.close()) }));
     opening.then(({ closed }) => closed.then(forget)).catch(forget);

@@ -10,7 +10,7 @@ import { UserKeys } from "../../src/cli/node/user-keys.ts";
 import type { JoinRequest } from "../../src/contract/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { withTemporaryKey } from "../../src/ssh/temporary-key.ts";
 import { makeKey, startFakeHost } from "../ssh/fake-host.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
@@ -72,7 +72,7 @@ test("a temporary key is authorized on the host, and sent instead of the user's"
   const host = await startFakeHost({ authorized: [publicKey], onCommand: () => "added\n" });
   onTestFinished(() => host.close());
   const request = { ...REQUEST, ...host.target, acceptNewHostKey: true };
-  const { identities } = await withTemporaryKey(await connectAsUser(request, new HandshakeLimits()), request, echo);
+  const { identities } = await withTemporaryKey(await connectAsUser(request, new DialPolicy()), request, echo);
   expect(identities).toEqual([expect.stringContaining("PRIVATE KEY")]);
   expect(identities).not.toContain(privateKey);
   expect(host.commands.join()).toContain("davit-temporary");

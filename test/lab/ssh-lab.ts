@@ -9,7 +9,7 @@ import { type CompressedBinary, type CompressibleBinary, compressBinary } from "
 import { joinHost, type JoinInput, type JoinOutcome } from "../../src/ssh/bootstrap/join-host.ts";
 import type { StepProgress } from "../../src/ssh/bootstrap/steps.ts";
 import type { UserSshLogin } from "../../src/ssh/bootstrap/user-connection.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";
 import { testLab } from "./lab.ts";
 
@@ -44,7 +44,7 @@ export async function agentBinary(): Promise<CompressibleBinary> {
 }
 
 export const clusterKey = createKeyPair("cluster").privateKey;
-export const handshakeLimits = new HandshakeLimits();
+export const dialPolicy = new DialPolicy();
 const CLUSTER_ID = "c".repeat(25);
 
 /** Joins a host with default inputs. Tests override only `request` and `report`. */
@@ -64,7 +64,7 @@ export async function join(
     issuerKeys: ['{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo","kid":"k1"}'],
     clusterKey: { publicKey: publicKeyLine(clusterKey), privateKey: clusterKey },
     binaryFor: agentBinary,
-    handshakeLimits,
+    dialPolicy,
     keepConnection: (connection) => connection.close(),
     wallNowMs: () => Date.now(),
     monotonicNowMs: () => performance.now(),

@@ -10,7 +10,7 @@ import { afterEach, expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "../../src/ssh/connection.ts";
 import { dialSocket } from "../../src/ssh/dial.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { SshHostShell } from "../../src/ssh/host-shell.ts";
 import type { SshKeyPair } from "../../src/ssh/key-pair.ts";
 import { CONTROL_SOCKET } from "../../src/ssh/paths.ts";
@@ -19,7 +19,7 @@ import { closeFakeHosts, credentialsOf, type FakeHost, makeKey, startFakeHost, s
 import { permanentLoginFailure } from "../../src/ssh/permanent-login-failures.ts";
 import { withJoinedWrites } from "../../src/ssh/tcp.ts";
 const key = makeKey();
-const handshakeLimits = new HandshakeLimits();
+const dialPolicy = new DialPolicy();
 const opened: Connection[] = [];
 const sockets: Server[] = [];
 
@@ -41,7 +41,7 @@ function hopTo(
 
 async function open(hops: readonly [Hop, ...Hop[]], keepAlive: KeepAlive = TRANSFER_KEEP_ALIVE): Promise<Connection> {
   const connection = await connect(hops, {
-    handshakeLimits,
+    dialPolicy,
     keepAlive,
     connectTimeoutMs: 2_000,
     handshakeTimeoutMs: 5_000,

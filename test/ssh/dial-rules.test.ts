@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { RateLimitError, waitingForRateLimit } from "../../src/ports/rate-limit.ts";
 import { ConnectError } from "../../src/ssh/connect-error.ts";
 import { remainingLimitMs } from "../../src/ssh/dial-rules.ts";
-import { type Dial, HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { type Dial, DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { userDialHistories } from "../../src/ssh/dial-history-file.ts";
 import { createClient } from "../../src/client/client.ts";
 
@@ -27,7 +27,7 @@ function hostWith({ isLimited = true, failsUntilMs = 0, failure = REFUSED }) {
     if (host.nowMs < failsUntilMs) throw failure;
     return true;
   };
-  const policy = new HandshakeLimits(new Map(), () => host.nowMs);
+  const policy = new DialPolicy(new Map(), () => host.nowMs);
   const dial = (changes: Partial<Dial> = {}) =>
     policy.dial(
       { target, through: undefined, hostKeyRule: { kind: "pinned", hostKey: "a" }, isForUser: false, ...changes },

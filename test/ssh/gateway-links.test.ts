@@ -6,7 +6,7 @@ import { afterEach, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import { BandwidthLimit } from "../../src/ssh/bandwidth-limit.ts";
 import { edgeKeepAliveOf, edgeTimeoutsOf, type Gateway } from "../../src/ssh/gateway-links.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { NodeLinks } from "../../src/ssh/node-links.ts";
 import { wrapChannel } from "../../src/ssh/wrap-channel.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -40,7 +40,7 @@ async function edgeNodeBehind(gateways: readonly Gateway[], onCommand?: () => st
   const route = { meshAddress: "127.0.0.1", gateways, leaseMs: 60_000 };
   const links = new NodeLinks({
     privateKey: clusterKey.privateKey,
-    handshakeLimits: new HandshakeLimits(),
+    dialPolicy: new DialPolicy(),
     edge: { routeOf: (id) => (id === "pi1" ? route : undefined), clock: new FakeClock() },
   });
   opened.push(links);

@@ -4,7 +4,7 @@ import { PassThrough } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import { ConnectionPool } from "../../src/ssh/connection-pool.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { NodeLinks, type NodeLinksInput } from "../../src/ssh/node-links.ts";
 import { OWN_NODE } from "../../src/ssh/own-node.ts";
 import { CONTROL_SOCKET, HTTP_SOCKET } from "../../src/ssh/paths.ts";
@@ -13,7 +13,7 @@ import { closeFakeHosts, makeKey, startFakeHost } from "./fake-host.ts";
 const { publicKey, privateKey } = makeKey();
 
 function linksWith(input: Partial<NodeLinksInput> = {}) {
-  const links = new NodeLinks({ privateKey, handshakeLimits: new HandshakeLimits(), ...input });
+  const links = new NodeLinks({ privateKey, dialPolicy: new DialPolicy(), ...input });
   onTestFinished(() => links.close());
   return links;
 }

@@ -2,7 +2,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { classifySudoError, findRootAccess } from "../../src/ssh/root-access.ts";
 import { credentialsOf, makeKey, startFakeHost } from "./fake-host.ts";
 
@@ -27,7 +27,7 @@ test.each([
   const host = await startFakeHost({ authorized: [key.publicKey], onCommand: () => `${output}\n\n` });
   onTestFinished(() => host.close());
   const login = { ...host.target, ...credentialsOf(key), jump: [], knownHosts: [], acceptNewHostKey: true };
-  const result = await findRootAccess(await connectAsUser(login, new HandshakeLimits()), undefined);
+  const result = await findRootAccess(await connectAsUser(login, new DialPolicy()), undefined);
   expect(result).toHaveProperty("problem.message", expect.stringContaining(output));
   expect(result).toHaveProperty("problem.hint", expect.stringContaining(hint));
 });

@@ -9,7 +9,7 @@ import { createAgent } from "ssh2";
 import { expect, onTestFinished, test } from "vitest";
 import { collectOffers } from "../../src/ssh/keys/offers.ts";
 import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { serveAsAgent } from "../../src/ssh/keys/agent-protocol.ts";
 import type { Credentials } from "../../src/ssh/target.ts";
 import { makeKey, startFakeHost } from "./fake-host.ts";
@@ -45,7 +45,7 @@ test.each(["ed25519", "ecdsa", "rsa"])(
     const fromFile = await serve({ identities: [readFileSync(file, "utf8")] });
     for (const agentSocket of [fromFile, await serve({ identities: [], agentSocket: fromFile })]) {
       const login = { ...host.target, identities, agentSocket, jump: [], knownHosts: [], acceptNewHostKey: true };
-      const connection = await connectAsUser(login, new HandshakeLimits());
+      const connection = await connectAsUser(login, new DialPolicy());
       connection.close();
       expect(connection.hostKey).toBe(host.hostKey);
     }

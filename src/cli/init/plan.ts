@@ -235,7 +235,10 @@ export function findWarnings(plan: Plan, request: InitRequest): readonly string[
   return plan.joining.flatMap((host) =>
     findingsOf(host, plan, request)
       .filter(({ where }) => where === "ingress")
-      .map(({ message, hint }) => `warning: ${host.target}: ${message}\nhint: ${hint.replaceAll("NODE", nodeNameOf(host, plan.cluster))}`),
+      .map(
+        ({ message, hint }) =>
+          `warning: ${host.target}: ${message}\nhint: ${hint.replaceAll("NODE", nodeNameOf(host, plan.cluster))}`,
+      ),
   );
 }
 

@@ -9,7 +9,7 @@ import type { Node } from "../../core/model/records.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { openNodeAsRoot, updateAgent } from "../../ssh/bootstrap/update-agent.ts";
-import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
+import type { DialPolicy } from "../../ssh/dial-policy.ts";
 import { AGENT_BINARY, AGENT_UNIT_NAME } from "../../ssh/paths.ts";
 import type { Coordinator } from "../coordinator.ts";
 import type { AgentBinaryProvider } from "./agent-binary.ts";
@@ -26,7 +26,7 @@ const TURN_POLL_INTERVAL_MS = 1_000;
 
 export type AgentUpgradesInput = {
   readonly clock: Clock;
-  readonly handshakeLimits: HandshakeLimits;
+  readonly dialPolicy: DialPolicy;
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaryProvider;
   readonly agentShell: (node: Node) => HostCommands;
@@ -95,11 +95,11 @@ export class AgentUpgrades {
     { login, previous: usePreviousVersion = false }: NodeUpgradeRequest,
     report: (progress: JoinProgress) => void,
   ): Promise<void> {
-    const { clock, clusterKey, handshakeLimits, binaryFor, agentShell, coordinator } = this.#input;
+    const { clock, clusterKey, dialPolicy, binaryFor, agentShell, coordinator } = this.#input;
     const rootAccess =
       login === undefined
         ? { shell: agentShell(node), close: () => undefined }
-        : await openNodeAsRoot(node, login, clusterKey.privateKey, handshakeLimits);
+        : await openNodeAsRoot(node, login, clusterKey.privateKey, dialPolicy);
     let { sessionCount } = coordinator.connectionStatusOf(node.id);
     const startedMs = clock.bootMs();
     try {

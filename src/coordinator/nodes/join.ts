@@ -27,7 +27,7 @@ import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Random } from "../../ports/random.ts";
 import { joinHost, type JoinInput, type JoinOutcome } from "../../ssh/bootstrap/join-host.ts";
-import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
+import type { DialPolicy } from "../../ssh/dial-policy.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { AgentBinaryProvider } from "./agent-binary.ts";
 import { ActiveJoins } from "./active-joins.ts";
@@ -58,7 +58,7 @@ export type NodeJoinerInput = {
   readonly clock: Clock;
   readonly random: Random;
   readonly commandContext: () => CommandContext;
-  readonly handshakeLimits: HandshakeLimits;
+  readonly dialPolicy: DialPolicy;
   readonly links: Pick<NodeLinks, "keepSpareConnection">;
   readonly issuerKeys: () => readonly string[];
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
@@ -145,7 +145,7 @@ export class NodeJoiner {
     signal: AbortSignal,
     actor: string,
   ): Promise<NodeId> {
-    const { queue, clock, random, handshakeLimits, issuerKeys, clusterKey, binaryFor } = this.#input;
+    const { queue, clock, random, dialPolicy, issuerKeys, clusterKey, binaryFor } = this.#input;
     const id = idFromBytes<"node">(random.bytes(ID_BYTES));
     const startedMs = clock.bootMs();
     const { name: _name, labels: _labels, meshEndpoint, ...access } = request;
@@ -166,7 +166,7 @@ export class NodeJoiner {
       issuerKeys: issuerKeys(),
       clusterKey,
       binaryFor,
-      handshakeLimits,
+      dialPolicy,
       keepConnection: (connection) => this.#input.links.keepSpareConnection(id, connection),
       wallNowMs: () => clock.nowMs(),
       monotonicNowMs: () => clock.bootMs(),

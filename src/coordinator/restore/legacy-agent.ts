@@ -17,14 +17,14 @@ import type { SshConnections } from "../host-operations.ts";
  * run). An epoch identifies one start of a coordinator. In the result, `epochHistory` lists the epochs that the node knows.
  */
 export async function readLegacyAgentState(
-  { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,
+  { clusterKey, dialPolicy }: Omit<SshConnections, "links">,
   node: Node,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<NodeStateReport> {
   const { host, port } = node.address;
   const { identities, identitiesOnly, agentSocket } = resolveTarget(`root@${host}:${port}`, { environment });
   const login = { user: "root", identities, identitiesOnly, ...(agentSocket === undefined ? {} : { agentSocket }) };
-  const { shell, close } = await openNodeAsRoot(node, login, clusterKey.privateKey, handshakeLimits);
+  const { shell, close } = await openNodeAsRoot(node, login, clusterKey.privateKey, dialPolicy);
   try {
     const epoch = await readJson<Epoch>(shell, "epoch.json");
     const assignments = await readJson<Assignments>(shell, "work.json");

@@ -7,7 +7,7 @@ import type { AgentFrame } from "../../core/protocol/frames.ts";
 import { connect, type Connection, type Hop, type KeepAlive } from "../connection.ts";
 import { dialSocket } from "../dial.ts";
 import { openFrameStream } from "../frame-stream.ts";
-import type { HandshakeLimits } from "../handshake-limits.ts";
+import type { DialPolicy } from "../dial-policy.ts";
 import { SshHostShell } from "../host-shell.ts";
 import { ensureBinary, ensureAgentRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";
@@ -21,7 +21,7 @@ import { type StepProgress, type StepRunner, createStepRunner } from "./steps.ts
 import {
   connectAsUser,
   connectStep,
-  JOIN_TIMEOUTS,
+  USER_LOGIN_OPTIONS,
   openRootShell,
   type RootShell,
   type UserSshLogin,
@@ -66,7 +66,7 @@ export type JoinInput = {
   /** The cluster's SSH key pair: an OpenSSH public key line and a PEM private key. */
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: (architecture: Architecture) => Promise<CompressibleBinary>;
-  readonly handshakeLimits: HandshakeLimits;
+  readonly dialPolicy: DialPolicy;
   /** Takes over the connection with the cluster's key, when the join is done with it. */
   readonly keepConnection: (connection: Connection) => void;
   /** The coordinator's wall clock, milliseconds since 1970. */
@@ -100,14 +100,14 @@ const FIRST_LOGIN_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, maxMissed: 23 };
 /** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   const steps = createStepRunner(input.report, input.monotonicNowMs);
-  const connection = await connectStep(steps, input.request, () => connectAsUser(input.request, input.handshakeLimits));
+  const connection = await connectStep(steps, input.request, () => connectAsUser(input.request, input.dialPolicy));
   input.onHostKey?.(connection.hostKey);
   let uploadConnection: Connection | undefined;
   try {
     const { root, facts, formerId: previousNodeId } = await preflightStep(steps, input, connection);
     // The upload uses its own connection, so that the upload does not delay all other commands.
     uploadConnection = await waitingForRateLimit(waitOf(input, "agent"), () =>
-      connectAsUser(input.request, input.handshakeLimits, connection),
+      connectAsUser(input.request, input.dialPolicy, connection),
     );
     const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.chooseNodeName(facts.hostName);
@@ -250,8 +250,8 @@ async function verifyAgentConnection(
   const [first, ...rest] = [...jumpHops, nodeHop];
   const connection = await waitingForRateLimit(waitOf(input, "answer"), () =>
     connect([first ?? nodeHop, ...rest], {
-      handshakeLimits: input.handshakeLimits,
-      ...JOIN_TIMEOUTS,
+      dialPolicy: input.dialPolicy,
+      ...USER_LOGIN_OPTIONS,
       keepAlive: FIRST_LOGIN_KEEP_ALIVE,
     }),
   );

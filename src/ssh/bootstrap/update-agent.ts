@@ -6,7 +6,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Hop } from "../connection.ts";
-import type { HandshakeLimits } from "../handshake-limits.ts";
+import type { DialPolicy } from "../dial-policy.ts";
 import { ensureSshAccess } from "./access.ts";
 import { ensureBinary, ensureBinaryInPieces, ensureCommonFiles, ensureAgentRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";
@@ -14,7 +14,7 @@ import type { CompressibleBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
 import { gatherFacts } from "./preflight.ts";
 import { type StepOutcome, type StepProgress, createStepRunner } from "./steps.ts";
-import { JOIN_TIMEOUTS, openRootShell } from "./user-connection.ts";
+import { USER_LOGIN_OPTIONS, openRootShell } from "./user-connection.ts";
 import type { HostFacts } from "./facts.ts";
 import { planToolInstallation } from "./network-plan.ts";
 
@@ -96,7 +96,7 @@ export async function openNodeAsRoot(
   node: Pick<Node, "address" | "hostKey" | "jump">,
   login: NodeLogin,
   clusterPrivateKey: string,
-  handshakeLimits: HandshakeLimits,
+  dialPolicy: DialPolicy,
 ): Promise<{ readonly shell: HostCommands; readonly close: () => void }> {
   const { user, sudoPassword, ...credentials } = login;
   const jumpHops = node.jump.map(({ hostKey, ...target }): Hop => ({
@@ -111,9 +111,9 @@ export async function openNodeAsRoot(
   };
   const [first, ...rest] = [...jumpHops, nodeHop];
   const connection = await connect([first, ...rest], {
-    handshakeLimits,
+    dialPolicy,
     keepAlive: TRANSFER_KEEP_ALIVE,
-    ...JOIN_TIMEOUTS,
+    ...USER_LOGIN_OPTIONS,
   });
   try {
     const { shell, problems } = await openRootShell(connection, sudoPassword);

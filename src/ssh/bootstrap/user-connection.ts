@@ -5,7 +5,7 @@ import type { JoinRequest } from "../../contract/nodes.ts";
 import type { DavitError } from "../../core/model/errors.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
-import type { HandshakeLimits } from "../handshake-limits.ts";
+import type { DialPolicy } from "../dial-policy.ts";
 import { fingerprintOfKeyLine } from "../host-keys.ts";
 import { type ShellOptions, SshHostShell } from "../host-shell.ts";
 import { findRootAccess } from "../root-access.ts";
@@ -16,8 +16,8 @@ import { waitingForRateLimit } from "../../ports/rate-limit.ts";
 /** The fields of a JoinRequest that are needed to connect. */
 export type UserSshLogin = Omit<JoinRequest, "name" | "labels">;
 
-/** The timeouts for a join. They are longer than those for existing nodes, because a user is waiting for the result. */
-export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000, isForUser: true } as const;
+/** These timeouts are longer than those for existing nodes, because a user is waiting for the result. */
+export const USER_LOGIN_OPTIONS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000, isForUser: true } as const;
 
 /**
  * Connects with the user's keys. If `previousConnection` is given, the hosts must present the same host keys as on that
@@ -25,13 +25,13 @@ export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_
  */
 export function connectAsUser(
   access: UserSshLogin,
-  handshakeLimits: HandshakeLimits,
+  dialPolicy: DialPolicy,
   previousConnection?: Connection,
 ): Promise<Connection> {
   return connect(buildHops(access, previousConnection), {
-    handshakeLimits,
+    dialPolicy,
     keepAlive: TRANSFER_KEEP_ALIVE,
-    ...JOIN_TIMEOUTS,
+    ...USER_LOGIN_OPTIONS,
   });
 }
 

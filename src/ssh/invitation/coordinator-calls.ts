@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connect } from "../connection.ts";
 import { execStream } from "../dial.ts";
-import { HandshakeLimits } from "../handshake-limits.ts";
+import { DialPolicy } from "../dial-policy.ts";
 import { SSH_USER } from "../paths.ts";
 import { formatAddress } from "../target.ts";
 import { type JoinCall, type JoinCalls, signMessage, UNKNOWN_INVITATION_LINE, verifyMessage } from "./messages.ts";
@@ -75,7 +75,7 @@ async function exchange({ hostKey, ...address }: Gateway, secret: string, reques
         hostKeyRule: { kind: "pinned", hostKey },
       },
     ],
-    { handshakeLimits: new HandshakeLimits(), keepAlive: KEEP_ALIVE, ...TIMEOUTS },
+    { dialPolicy: new DialPolicy(), keepAlive: KEEP_ALIVE, ...TIMEOUTS },
   );
   try {
     return await new Promise<string>((resolve, reject) => {

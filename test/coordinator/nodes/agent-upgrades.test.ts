@@ -10,7 +10,7 @@ import type { ExecOptions, ExecResult } from "../../../src/ports/host-shell.ts";
 import { authorizedKeysLine } from "../../../src/ssh/bootstrap/access.ts";
 import { TOOL_PROGRAMS } from "../../../src/ssh/bootstrap/network-plan.ts";
 import { PREFLIGHT_SCRIPT } from "../../../src/ssh/bootstrap/preflight-script.ts";
-import { HandshakeLimits } from "../../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../../src/ssh/dial-policy.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 import { preflightOutput } from "../../ssh/host-facts.ts";
@@ -121,7 +121,7 @@ function coordinatorOf(host: NodeHost) {
   const node = model.state.node.get(model.node("n1")) ?? expect.fail("there is no node");
   const upgrades = new AgentUpgrades({
     clock: host.clock,
-    handshakeLimits: new HandshakeLimits(),
+    dialPolicy: new DialPolicy(),
     clusterKey: { publicKey: KEY, privateKey: "" },
     binaryFor: async () => ({ sha256: NEW, path: "", compress: async () => gzipSync("new") }),
     agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),

@@ -15,7 +15,7 @@ import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
 import { emptyState, type World } from "../../../src/core/model/world.ts";
 import { nodeProblems } from "../../../src/core/problems/nodes.ts";
 import { jumpKeyLine } from "../../../src/ssh/bootstrap/hops.ts";
-import { HandshakeLimits } from "../../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../../src/ssh/dial-policy.ts";
 import { fingerprintOfKeyLine } from "../../../src/ssh/host-keys.ts";
 import { NodeLinks } from "../../../src/ssh/node-links.ts";
 import { nodeView } from "../../cli/views.ts";
@@ -24,7 +24,7 @@ import { FakeClock } from "../../fakes/fake-clock.ts";
 import { closeFakeHosts, type FakeHost, makeKey, startFakeHost } from "../../ssh/fake-host.ts";
 
 const clusterKey = makeKey();
-const links = new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits: new HandshakeLimits() });
+const links = new NodeLinks({ privateKey: clusterKey.privateKey, dialPolicy: new DialPolicy() });
 const OLD_KEY = makeKey().publicKey;
 
 afterEach(closeFakeHosts);
@@ -42,7 +42,7 @@ test("after a node's SSH login has timed out, that node gets more time for its n
   const { port } = silentServer.address() as AddressInfo;
   const impatientLinks = new NodeLinks({
     privateKey: clusterKey.privateKey,
-    handshakeLimits: new HandshakeLimits(),
+    dialPolicy: new DialPolicy(),
     handshakeTimeoutsMs: { normal: 10, slow: 20 },
   });
   const login = (name: string) => impatientLinks.readHostKeys(nodeAt(name, "127.0.0.1", port));
@@ -56,7 +56,7 @@ test("after a node has not opened a socket stream in time, it gets more time for
   const host = await startFakeHost({ authorized: [clusterKey.publicKey], ignoresSocketRequests: true });
   const impatientLinks = new NodeLinks({
     privateKey: clusterKey.privateKey,
-    handshakeLimits: new HandshakeLimits(),
+    dialPolicy: new DialPolicy(),
     dialTimeoutsMs: { normal: 10, slow: 20 },
   });
   const node = nodeAt("n1", host.target.host, host.target.port, { hostKey: host.hostKey });

@@ -5,11 +5,11 @@ import { asId } from "../../../src/core/model/ids.ts";
 import { TRANSFER_KEEP_ALIVE, connect, CONTROL_KEEP_ALIVE, type KeepAlive } from "../../../src/ssh/connection.ts";
 import { SshHostShell } from "../../../src/ssh/host-shell.ts";
 import { NodeLinks, type NodeTarget } from "../../../src/ssh/node-links.ts";
-import { clusterKey, handshakeLimits, join, lab, newHost, userKey, opensSessionVia } from "../ssh-lab.ts";
+import { clusterKey, dialPolicy, join, lab, newHost, userKey, opensSessionVia } from "../ssh-lab.ts";
 
 /** With a heartbeat every 2 s and a lease of 6 s, one round trip may take this long. */
 const MAX_ROUND_TRIP_MS = 2_000;
-const links = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
+const links = new NodeLinks({ privateKey: clusterKey, dialPolicy });
 const nodes: NodeTarget[] = [];
 
 beforeAll(async () => {
@@ -39,7 +39,7 @@ async function shellOn(node: NodeTarget, keepAlive: KeepAlive): Promise<SshHostS
     hostKeyRule: { kind: "pinned", hostKey: node.hostKey },
   } as const;
   const connection = await connect([hop], {
-    handshakeLimits,
+    dialPolicy,
     keepAlive,
     connectTimeoutMs: 5_000,
     handshakeTimeoutMs: 10_000,

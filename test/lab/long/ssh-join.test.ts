@@ -12,7 +12,7 @@ import { openNodeAsRoot, updateAgent } from "../../../src/ssh/bootstrap/update-a
 import {
   agentBinary,
   clusterKey,
-  handshakeLimits,
+  dialPolicy,
   join,
   lab,
   newHost,
@@ -21,7 +21,7 @@ import {
   opensSessionVia,
 } from "../ssh-lab.ts";
 
-const links = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
+const links = new NodeLinks({ privateKey: clusterKey, dialPolicy });
 
 afterAll(() => links.close());
 
@@ -95,7 +95,7 @@ describe("a bare host", () => {
       "echo x >> /usr/local/lib/davit/davit.old; cp /usr/local/lib/davit/davit.old /usr/local/lib/davit/davit.new; mv /usr/local/lib/davit/davit.new /usr/local/lib/davit/davit",
     );
     const node = { address: { host: address, port: 22 }, hostKey, jump: [] };
-    const root = await openNodeAsRoot(node, { user: "root", identities: [userKey()] }, clusterKey, handshakeLimits);
+    const root = await openNodeAsRoot(node, { user: "root", identities: [userKey()] }, clusterKey, dialPolicy);
     const input = {
       shell: root.shell,
       isInsideAgent: false,
@@ -121,7 +121,7 @@ describe("a bare host", () => {
     expect(
       notes.find((note) => note.includes("the host can join"))?.match(/the SSH server does not allow/g),
     ).toHaveLength(2);
-    const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
+    const own = new NodeLinks({ privateKey: clusterKey, dialPolicy });
     const stream = await own.openControlStream(nodeAt(address, hostKey));
     const frame = await new Promise((resolve) => stream.onFrame(resolve));
     expect(frame).toMatchObject({ type: "challenge" });
@@ -132,7 +132,7 @@ describe("a bare host", () => {
 
   test("removing a host deletes everything that davit installed when the host joined, except Docker", async () => {
     const { hostKey } = await join({ host: address });
-    const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
+    const own = new NodeLinks({ privateKey: clusterKey, dialPolicy });
     const shell = await own.openShell(nodeAt(address, hostKey));
     await uninstallFromHost({ shell, mode: "keep-volumes", nowMs: () => performance.now(), report: () => undefined });
     own.close();

@@ -14,7 +14,7 @@ import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
 import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";
 import { ConnectionPool } from "../../../ssh/connection-pool.ts";
-import { HandshakeLimits } from "../../../ssh/handshake-limits.ts";
+import { DialPolicy } from "../../../ssh/dial-policy.ts";
 
 export type SshPairNetwork = PairNetwork & {
   readonly sharedSsh: SharedSsh;
@@ -28,7 +28,7 @@ export type SshPairNetwork = PairNetwork & {
 export function createSshPairNetwork(blobs: BlobStore, decrypt: (encrypted: string) => string): SshPairNetwork {
   const layers = new LayerSender(blobs);
   const pool = new ConnectionPool();
-  const sharedSsh = { handshakeLimits: new HandshakeLimits(), pool };
+  const sharedSsh = { dialPolicy: new DialPolicy(), pool };
   let links: NodeLinks | undefined;
   const linksOf = (state: State): NodeLinks =>
     (links ??= openSshConnections(state, decrypt, undefined, sharedSsh).links);

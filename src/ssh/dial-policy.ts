@@ -42,7 +42,7 @@ export type DialHistories = {
   set(server: string, history: DialHistory): void;
 };
 
-export class HandshakeLimits {
+export class DialPolicy {
   readonly #total = new Semaphore(MAX_HANDSHAKES);
   readonly #perHost = new Map<string, { readonly semaphore: Semaphore; refCount: number }>();
   readonly #failuresByLogin = new Map<string, Failures & { readonly error: unknown }>();
@@ -103,7 +103,7 @@ export class HandshakeLimits {
   }
 
   /** Runs a handshake with `host` once both limits allow it. */
-  async run<Result>(host: string, action: () => Promise<Result>): Promise<Result> {
+  async handshake<Result>(host: string, action: () => Promise<Result>): Promise<Result> {
     const entry = this.#perHost.get(host) ?? { semaphore: new Semaphore(MAX_HANDSHAKES_PER_HOST), refCount: 0 };
     this.#perHost.set(host, entry);
     entry.refCount += 1;

@@ -1,7 +1,7 @@
 // Tests the limits on concurrent SSH handshakes, and the reconnect backoff.
 
 import { expect, test } from "vitest";
-import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
+import { DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { reconnectDelayMs } from "../../src/ssh/reconnect.ts";
 import { Semaphore } from "../../src/ssh/semaphore.ts";
 
@@ -28,9 +28,9 @@ async function settle(): Promise<void> {
 }
 
 test("at most four SSH handshakes run against one sshd at once, and all of them run eventually", async () => {
-  const handshakeLimits = new HandshakeLimits();
+  const dialPolicy = new DialPolicy();
   const work = makeWork();
-  const all = Promise.all(Array.from({ length: 10 }, () => handshakeLimits.run("10.0.0.11:22", work.start)));
+  const all = Promise.all(Array.from({ length: 10 }, () => dialPolicy.handshake("10.0.0.11:22", work.start)));
   for (let turn = 0; turn < 10; turn++) {
     await settle();
     expect(work.running()).toBeLessThanOrEqual(4);
@@ -41,9 +41,9 @@ test("at most four SSH handshakes run against one sshd at once, and all of them 
 });
 
 test("at most sixteen SSH handshakes run at once across all hosts", async () => {
-  const handshakeLimits = new HandshakeLimits();
+  const dialPolicy = new DialPolicy();
   const work = makeWork();
-  const all = Promise.all(Array.from({ length: 30 }, (_, host) => handshakeLimits.run(`host-${host}`, work.start)));
+  const all = Promise.all(Array.from({ length: 30 }, (_, host) => dialPolicy.handshake(`host-${host}`, work.start)));
   for (let turn = 0; turn < 30; turn++) {
     await settle();
     work.finishOne();
