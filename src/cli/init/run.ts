@@ -157,12 +157,14 @@ async function confirm(context: CliContext, { yes, acceptHostKey }: InitFlags, p
     throw new DavitError("conflict", "nothing was changed: you did not agree to the plan");
 }
 
-async function printSummary(context: CliContext, { hosts }: Plan): Promise<void> {
+async function printSummary(context: CliContext, { hosts, joining }: Plan): Promise<void> {
   const client = await context.client();
   const recovery = context.terminal.isTty.stdout
     ? describeRecoveryKey((await client("GET /v1/recovery")).key)
     : "Print the recovery key with davit recovery-key, and keep it outside of the cluster.";
   printResult(context, `\n${recovery}\n`);
-  printResult(context, `Point your DNS names to these hosts: ${hosts.map(({ login }) => login.host).join(", ")}`);
+  const serving = hosts.filter((host) => !joining.includes(host) || host.facts.webServers.length === 0);
+  if (serving.length > 0)
+    printResult(context, `Point your DNS names to these hosts: ${serving.map(({ login }) => login.host).join(", ")}`);
   printResult(context, "The cluster is ready. In a folder with a Compose file, run davit deploy");
 }
