@@ -18,12 +18,18 @@ export type PoolKey = {
   readonly purpose: Purpose;
 };
 
+export type Hold = {
+  readonly release: () => void;
+  /** Like the connection's own promise, which would keep every stream that has ever waited for it in memory. */
+  readonly closed: Promise<string>;
+};
+
 export type PooledConnection = {
   readonly connection: Connection;
   /** True if the connection was open before, and may have broken unnoticed since. */
   readonly isReused: boolean;
-  /** Call it when a stream has opened. The result releases the connection again. */
-  readonly hold: () => () => void;
+  /** Call it when a stream has opened. */
+  readonly hold: () => Hold;
   /** Gives the connection to no further caller, and closes it after its last stream. */
   readonly retire: () => void;
 };
@@ -37,7 +43,7 @@ const IDLE_MS = RATE_WINDOW_MS + 5_000;
 type Entry = {
   readonly key: PoolKey;
   readonly pending: Promise<Connection>;
-  readonly holders: Set<object>;
+  readonly holders: Set<(closeReason: string) => void>;
   connection?: Connection;
   isRetired?: true;
   idleTimer?: ReturnType<typeof setTimeout>;
@@ -88,7 +94,8 @@ export class ConnectionPool {
     try {
       entry.connection = await entry.pending;
       this.#closeIfUnused(entry);
-      await entry.connection.closed;
+      const reason = await entry.connection.closed;
+      for (const notify of entry.holders) notify(reason);
     } catch {
       // The callers of `get` receive the error.
     }
@@ -96,11 +103,11 @@ export class ConnectionPool {
   }
 
   #handOut(entry: Entry, connection: Connection, isReused: boolean): PooledConnection {
-    const hold = (): (() => void) => {
-      const release = (): void => void (entry.holders.delete(release) && this.#closeIfUnused(entry));
-      entry.holders.add(release);
+    const hold = (): Hold => {
+      const { promise: closed, resolve } = Promise.withResolvers<string>();
+      entry.holders.add(resolve);
       clearTimeout(entry.idleTimer);
-      return release;
+      return { closed, release: () => void (entry.holders.delete(resolve) && this.#closeIfUnused(entry)) };
     };
     const retire = (): void => {
       entry.isRetired = true;

@@ -27,7 +27,7 @@ import { SshHostShell } from "./host-shell.ts";
 import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
 import { formatAddress, type SshTarget } from "./target.ts";
-import { ConnectionPool, type PooledConnection, type PoolKey, type Purpose } from "./connection-pool.ts";
+import { ConnectionPool, type Hold, type PooledConnection, type PoolKey, type Purpose } from "./connection-pool.ts";
 import { withFailure } from "./node-failures.ts";
 import type { OwnNode } from "./own-node.ts";
 import { wrapChannel } from "./wrap-channel.ts";
@@ -50,8 +50,7 @@ const REVOKE_KEY_TIMEOUT_MS = 5_000;
 /** An open connection that takes longer to answer may be broken, and a new login is then quicker. */
 const REUSE_TIMEOUT_MS = 1_000;
 
-/** `release` tells the pool that the stream has ended. */
-type OpenStream = { readonly duplex: Duplex; readonly connection: Connection; readonly release: () => void };
+type OpenStream = Hold & { readonly duplex: Duplex; readonly connection: Connection };
 
 /**
  * A stream between the two members of a pair: the primary coordinator and its standby. `close` does not wait for the
@@ -107,7 +106,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
         )
       : this.#openEdgeControl(target, route, via));
     this.#controlStreams.set(target.id, stream);
-    return openFrameStream(stream.duplex, stream.connection.closed, () => {
+    return openFrameStream(stream.duplex, stream.closed, () => {
       if (this.#controlStreams.get(target.id) === stream) this.#controlStreams.delete(target.id);
       stream.release();
     });
@@ -242,7 +241,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       const { connection, isReused, hold, retire } = await get();
       try {
         const duplex = await this.#dial(connection, path, target, isReused ? REUSE_TIMEOUT_MS : undefined);
-        return { duplex, connection, release: hold() };
+        return { duplex, connection, ...hold() };
       } catch (error) {
         if (error instanceof SocketUnreachableError) throw error;
         retire();
@@ -253,7 +252,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   async #openBulkStream(target: NodeTarget, path: string): Promise<Duplex> {
     const { connection, hold } = await this.#bulkConnection(target);
-    return (await this.#dial(connection, path, target)).once("close", hold());
+    return (await this.#dial(connection, path, target)).once("close", hold().release);
   }
 
   #closeBulk(id: string, kept?: PoolKey): void {
@@ -300,7 +299,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       // The bulk connection of an edge node notices a reboot or a lost gateway only after minutes, so a new session
       // replaces it. The agent must answer first: a removal stops the agent, and still needs that connection.
       duplex.prependOnceListener("data", () => this.#closeBulk(target.id));
-      return { duplex, connection, release: () => connection.close() };
+      return { duplex, connection, closed: connection.closed, release: () => connection.close() };
     } catch (error) {
       connection.close();
       throw error;

@@ -85,3 +85,17 @@ test("the coordinator's own node needs no login", async () => {
   await links.openShell(node);
   expect([paths, loginCount()]).toEqual([[CONTROL_SOCKET, HTTP_SOCKET], 0]);
 });
+
+test("a kept connection does not keep the streams in memory that have ended", async () => {
+  const { node, options } = await startNode();
+  Object.assign(options, { onInput: undefined, onCommand: () => "" });
+  const links = linksWith();
+  const streams: WeakRef<object>[] = [];
+  for (let count = 0; count < 20; count++) {
+    const stream = await links.openControlStream(node);
+    await new Promise((resolve) => (stream.onFrame(resolve), stream.onClose(resolve)));
+    streams.push(new WeakRef(stream));
+  }
+  Bun.gc(true);
+  expect(streams.filter((stream) => stream.deref() !== undefined).length).toBeLessThan(10);
+});
