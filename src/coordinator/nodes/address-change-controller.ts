@@ -17,6 +17,8 @@ import type { AccessLinks } from "./node-access.ts";
  * least every 25 s.
  */
 const CHECK_INTERVAL_MS = 5_000;
+/** Each check of a found address is a login, and must leave most of the host's rate limit to the session. */
+const RECHECK_INTERVAL_MS = 20_000;
 const QUERY_TIMEOUT_MS = 5_000;
 
 type NodeAccess = { readonly shell: (node: Node) => HostCommands; readonly links: Pick<AccessLinks, "readHostKeys"> };
@@ -58,7 +60,7 @@ export class AddressChangeController extends Controller {
       if (host !== undefined && (await this.#isSshReachableAt(node, host))) newHosts.set(node.id, host);
     }
     this.#newHosts = newHosts;
-    return CHECK_INTERVAL_MS;
+    return newHosts.size === 0 ? CHECK_INTERVAL_MS : RECHECK_INTERVAL_MS;
   }
 
   /**

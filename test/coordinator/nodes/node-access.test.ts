@@ -163,6 +163,7 @@ test.each([
     [lost.id, "lost"],
   ]);
   const context = { ...controllerContext(clock), worldOf: () => ({ state, presence }) as unknown as World };
+  let loginCount = 0;
   const controller = new AddressChangeController(context, {
     shell: ({ name }) => ({
       target: name,
@@ -171,6 +172,7 @@ test.each([
     links: {
       readHostKeys: async (node) => {
         if (node.address.host !== "192.0.2.22") throw new DavitError("ssh_failed", "no answer");
+        loginCount += 1;
         return node;
       },
     },
@@ -178,6 +180,8 @@ test.each([
   controller.start();
   await clock.advance(6_000);
   expect(controller.adviceFor(lost)?.message).toBe(expected);
+  await clock.advance(29_000);
+  expect(loginCount).toBeLessThanOrEqual(2);
 });
 
 test("when a reinstalled host joins, davit mentions the node that previously had the host's address", () => {
