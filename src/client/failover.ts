@@ -52,8 +52,10 @@ async function repeat<Result>(
   let deadlineMs: number | undefined;
   for (;;) {
     let isSent = false;
+    let choice: Choice | undefined;
     try {
-      const { transport, noPrimaryError } = await choose();
+      choice = await choose();
+      const { transport, noPrimaryError } = choice;
       // An archive can be read only once, so it is not sent to a coordinator that would refuse it.
       if (call.archive !== undefined && noPrimaryError !== undefined) throw noPrimaryError;
       isSent = true;
@@ -68,14 +70,19 @@ async function repeat<Result>(
         throw error;
       if (deadlineMs === undefined) onWait?.(`waiting up to ${RETRY_TIMEOUT_MS / 1_000} s for a primary coordinator …`);
       deadlineMs ??= nowMs() + RETRY_TIMEOUT_MS;
-      if (nowMs() >= deadlineMs) throw error;
+      if (nowMs() >= deadlineMs) throw choice?.limit ?? error;
     }
     await pause(RETRY_DELAY_MS, call.signal);
   }
 }
 
 /** `noPrimaryError` is set if the coordinator behind `transport` answers, but has no primary. */
-type Choice = { readonly transport: Transport; readonly noPrimaryError?: unknown };
+type Choice = {
+  readonly transport: Transport;
+  readonly noPrimaryError?: unknown;
+  /** Set if another address, which may have the primary, could not be asked yet. */
+  readonly limit?: RateLimitError | undefined;
+};
 
 /**
  * Resolves with the first transport that has a primary, or else with any transport that answers. A coordinator whose
@@ -86,6 +93,7 @@ async function findBestTransport(transports: readonly Transport[], { pause }: Fa
   const { signal } = abort;
   // Resolves when the next address may be checked: after the previous check has failed, or after a delay.
   let nextCheckMayStart: Promise<unknown> = Promise.resolve();
+  const errors: unknown[] = [];
   const withoutNodes = new Set<Transport>();
   const checkHealth = async (transport: Transport): Promise<void> => {
     signal.throwIfAborted();
@@ -105,9 +113,10 @@ async function findBestTransport(transports: readonly Transport[], { pause }: Fa
       await check;
       return { transport };
     } catch (error) {
+      errors.push(error);
       if (!hasNoPrimary(error)) throw error;
       await pause(NEXT_ADDRESS_DELAY_MS, signal);
-      return { transport, noPrimaryError: error };
+      return { transport, noPrimaryError: error, limit: limitAmong(errors) };
     }
   });
   try {
@@ -115,19 +124,27 @@ async function findBestTransport(transports: readonly Transport[], { pause }: Fa
   } catch (cause) {
     const transport = transports.find((each) => withoutNodes.has(each));
     if (transport !== undefined) return { transport };
-    const errors: readonly unknown[] = (cause as AggregateError).errors;
-    const [limit] = errors.filter((error) => error instanceof RateLimitError).toSorted((a, b) => a.waitMs - b.waitMs);
-    if (limit !== undefined) throw limit;
-    const keyError = errors
-      .filter((error) => error instanceof DavitError)
-      .find(({ kind }) => kind === "host_key_changed" || kind === "host_key_unknown");
-    throw new DavitError("unavailable", "no coordinator answers at any of the addresses", {
-      details: errors.map((error) => ({ message: reasonOf(error) })),
-      hint: keyError?.hint ?? "check the addresses, and that davit.service runs on these machines",
-    });
+    throw limitAmong(errors) ?? noAnswerError((cause as AggregateError).errors);
   } finally {
     abort.abort();
   }
+}
+
+/** Returns the rate limit that ends first. */
+function limitAmong(errors: readonly unknown[]): RateLimitError | undefined {
+  return errors.filter((error) => error instanceof RateLimitError).toSorted((a, b) => a.waitMs - b.waitMs)[0];
+}
+
+/** A host that answers but admits no login has its own advice, which helps more than a look at the coordinator. */
+function noAnswerError(errors: readonly unknown[]): DavitError {
+  const loginError = errors
+    .filter((error) => error instanceof DavitError)
+    .find(({ code, kind }) => code === "ssh_failed" && kind !== "host_unreachable");
+  const keyDetails = loginError?.details.filter(({ where }) => where !== "known_hosts") ?? [];
+  return new DavitError("unavailable", "no coordinator answers at any of the addresses", {
+    details: [...errors.map((error) => ({ message: reasonOf(error) })), ...keyDetails],
+    hint: loginError?.hint ?? "check the addresses, and that davit.service runs on these machines",
+  });
 }
 
 function whenRejected(promise: Promise<unknown>): Promise<void> {

@@ -5,8 +5,16 @@ import type { FailoverOptions } from "./failover.ts";
 import type { ApiRequest, Transport } from "./transport.ts";
 
 export function withRateLimitWait(transport: Transport, { pause, onWait }: FailoverOptions): Transport {
-  const send = <Result>({ signal }: ApiRequest, run: () => Promise<Result>): Promise<Result> =>
-    waitingForRateLimit({ sleep: (delayMs) => pause(delayMs, signal), onWait }, run);
+  let waitingCount = 0;
+  const send = <Result>({ signal }: ApiRequest, run: () => Promise<Result>): Promise<Result> => {
+    const sleep = async (delayMs: number): Promise<void> => {
+      waitingCount += 1;
+      await pause(delayMs, signal);
+      waitingCount -= 1;
+    };
+    // Requests that wait together need one message.
+    return waitingForRateLimit({ sleep, onWait: (message) => void (waitingCount === 0 && onWait?.(message)) }, run);
+  };
   return {
     json: (call) => send(call, () => transport.json(call)),
     bytes: (call) => send(call, () => transport.bytes(call)),

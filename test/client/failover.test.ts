@@ -10,6 +10,8 @@ import { createClient } from "../../src/client/client.ts";
 import { createFailoverTransport } from "../../src/client/failover.ts";
 import { type ClientTarget, createTransport } from "../../src/client/transport.ts";
 import { serve } from "../api/serving.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
+import { RateLimitError } from "../../src/ports/rate-limit.ts";
 
 type Reply = "ok" | "cut" | "silent" | "no_primary" | "refusal";
 type Member = { readonly target: ClientTarget; readonly requests: string[] };
@@ -142,4 +144,24 @@ test("if no coordinator address answers, the client fails immediately with the r
   const detail = { message: expect.stringContaining("/nonexistent/davit.sock: there is no socket") };
   await expect(transport.json(READ)).rejects.toMatchObject({ code: "unavailable", details: [detail, detail] });
   expect(waits).toEqual([]);
+});
+
+function failingLogin(error: DavitError): ClientTarget {
+  return { kind: "dial", dial: () => Promise.reject(error), displayAddress: "ssh://n1" };
+}
+
+test("if no login succeeds, the error has the advice of the host that has answered", async () => {
+  const details = [{ message: "the key is locked" }];
+  const dead = new DavitError("ssh_failed", "no answer", { kind: "host_unreachable", hint: "start it" });
+  const locked = new DavitError("ssh_failed", "no key", { kind: "no_ssh_key", hint: "run ssh-add", details });
+  await expect(failover([dead, locked].map(failingLogin)).transport.json(READ)).rejects.toMatchObject({
+    hint: "run ssh-add",
+    details: expect.arrayContaining(details),
+  });
+});
+
+test("if the standby does not reach the primary, a request waits for the rate limit of the primary's host", async () => {
+  const limit = new RateLimitError("n1", 1);
+  const standby = await startMember(() => "no_primary");
+  await expect(failover([failingLogin(limit), standby.target], true).transport.json(WRITE)).rejects.toBe(limit);
 });
