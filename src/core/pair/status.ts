@@ -63,6 +63,8 @@ const START_COMMAND = "sudo systemctl start davit";
 const TAKEOVER_COMMAND = "sudo davit takeover";
 const LOSSY_TAKEOVER_ADVICE = "take over on this machine, which loses the newer changes";
 
+const NO_LOGIN_ADVICE = "If it runs, it cannot log in to this machine, and davit status there says why";
+
 const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly [message: string, command?: string]>> =
   {
     standby_unreachable: ({ other }) => [`the standby ${other} does not answer`, `davit standby add ${other}`],
@@ -86,7 +88,7 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
     own_disk: () => ["this member cannot write to its disk. Free some space, or check the disk"],
     no_copy: () => ["this standby is waiting for its first copy of the data"],
     not_paired: ({ other }) => [
-      `${other} does not answer, and may have newer data. Start it: run ${START_COMMAND} on ${other}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
+      `${other} does not answer, and may have newer data. Start it: run ${START_COMMAND} on ${other}. ${NO_LOGIN_ADVICE}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
       TAKEOVER_COMMAND,
     ],
     vote_on_primary: ({ other }) => [
@@ -98,14 +100,14 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
       TAKEOVER_COMMAND,
     ],
     vote_refused: ({ other, witness }) => [
-      `${other} does not answer, and the witness ${witness} refuses the vote, so ${other} may have continued alone. Start it: run ${START_COMMAND} on ${other}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
+      `${other} does not answer, and the witness ${witness} refuses the vote, so ${other} may have continued alone. Start it: run ${START_COMMAND} on ${other}. ${NO_LOGIN_ADVICE}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
       TAKEOVER_COMMAND,
     ],
     primary_unreachable: ({ other, witness }) => [
       `${other} works as the primary and is connected to ${witness}, but this machine does not reach it. Repair the connection between the two. Until then, send commands to ${other}. If this machine was removed with davit standby rm, run systemctl disable --now davit here`,
     ],
     replaced: ({ other }) => [
-      `${other} has continued alone, and does not answer. Start it: run ${START_COMMAND} on ${other}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
+      `${other} has continued alone, and does not answer. Start it: run ${START_COMMAND} on ${other}. ${NO_LOGIN_ADVICE}. If it is gone for good, ${LOSSY_TAKEOVER_ADVICE}`,
       TAKEOVER_COMMAND,
     ],
     behind: ({ other }) => [

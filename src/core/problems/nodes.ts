@@ -172,7 +172,7 @@ function connectionRemedy({ name, address, edge }: NodeView, failure: Connection
     case "login_refused":
       return `The SSH server of ${name} does not let the user davit in. If its configuration has AllowUsers or AllowGroups, add davit there, and reload it. Otherwise journalctl -u ssh on ${name} shows why.`;
     case "port_closed":
-      return `If the SSH server of ${name} has a new port, run davit node update ${name} --address ${quoteWord(`${withBrackets(address).replace(/:\d+$/, "")}:PORT`)}. Otherwise start that server, or wait until the host has booted.`;
+      return `If ${name} is booting, wait. If its SSH server has a new port, run davit node update ${name} --address ${quoteWord(`${withBrackets(address).replace(/:\d+$/, "")}:PORT`)}. Otherwise start that server.`;
   }
 }
 
