@@ -24,7 +24,16 @@ import {
 import type { UpFlags } from "../system/unit.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import { inspectHost, type OpenHost } from "./inspect.ts";
-import { findProblems, findWarnings, type InitRequest, meshOf, newKeysOf, type Plan, planInit } from "./plan.ts";
+import {
+  findProblems,
+  findWarnings,
+  type InitRequest,
+  meshOf,
+  newKeysOf,
+  nodeNameOf,
+  type Plan,
+  planInit,
+} from "./plan.ts";
 import { changeAddresses, checkMesh, installCoordinator, joinNodes, protect } from "./steps.ts";
 import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "./user-files.ts";
 import { type AddressChoice, chooseAddresses } from "./addresses.ts";
@@ -32,6 +41,7 @@ import { HOST_PROBES } from "./probes.ts";
 import { renderPlan } from "./render-plan.ts";
 import { udpPortOf } from "../../ssh/bootstrap/network-plan.ts";
 import { sanitize } from "../render/sanitize.ts";
+import { ingressChoiceOf } from "../../core/model/ingress-label.ts";
 
 export type InitFlags = SshFlags &
   Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {
@@ -157,13 +167,19 @@ async function confirm(context: CliContext, { yes, acceptHostKey }: InitFlags, p
     throw new DavitError("conflict", "nothing was changed: you did not agree to the plan");
 }
 
-async function printSummary(context: CliContext, { hosts, joining }: Plan): Promise<void> {
+async function printSummary(context: CliContext, { hosts, joining, cluster }: Plan): Promise<void> {
   const client = await context.client();
   const recovery = context.terminal.isTty.stdout
     ? describeRecoveryKey((await client("GET /v1/recovery")).key)
     : "Print the recovery key with davit recovery-key, and keep it outside of the cluster.";
   printResult(context, `\n${recovery}\n`);
-  const serving = hosts.filter((host) => !joining.includes(host) || host.facts.webServers.length === 0);
+  const nodes = await client("GET /v1/nodes");
+  const serving = hosts.filter((host) => {
+    const node = nodes.find(({ name }) => name === nodeNameOf(host, cluster));
+    // On a node, HAProxy is davit's own.
+    const hasOtherServer = host.facts.webServers.some(({ program }) => program !== "haproxy" || joining.includes(host));
+    return !hasOtherServer && ingressChoiceOf(node) !== "off";
+  });
   if (serving.length > 0)
     printResult(context, `Point your DNS names to these hosts: ${serving.map(({ login }) => login.host).join(", ")}`);
   printResult(context, "The cluster is ready. In a folder with a Compose file, run davit deploy");
