@@ -2,6 +2,7 @@
 // A node has one connection for each purpose, so that transfers do not delay heartbeats. If its host refuses another
 // connection, the purposes share one that is open.
 
+import { deepEqual } from "../core/model/canonical.ts";
 import type { Connection } from "./connection.ts";
 import { RATE_WINDOW_MS } from "./dial-rules.ts";
 import { isRefused } from "./tcp.ts";
@@ -16,6 +17,8 @@ export type PoolKey = {
   /** The jump hosts, or the node that relays the connection. */
   readonly route: string;
   readonly purpose: Purpose;
+  /** Tells apart several connections with one purpose. */
+  readonly slot?: number;
 };
 
 export type Hold = {
@@ -53,9 +56,7 @@ export class ConnectionPool {
   readonly #entriesByNode = new Map<string, Set<Entry>>();
 
   async get(key: PoolKey, connect: () => Promise<Connection>): Promise<PooledConnection> {
-    const entry =
-      this.#usableEntries(key).find(({ key: { route, purpose } }) => route === key.route && purpose === key.purpose) ??
-      this.#add(key, connect());
+    const entry = this.#usableEntries(key).find((each) => deepEqual(each.key, key)) ?? this.#add(key, connect());
     const isReused = entry.connection !== undefined;
     try {
       return this.#handOut(entry, await entry.pending, isReused);

@@ -106,7 +106,15 @@ async function dialByCommand(connection: Connection, path: string, name: string)
     return channel;
   } catch (error) {
     semaphore.release();
-    throw socketUnreachableError(connection, path, reasonOf(error));
+    // This is no fault of the socket, so another connection may succeed.
+    throw new DavitError(
+      "ssh_failed",
+      `cannot reach ${path} on ${formatTarget(connection.target)}: ${reasonOf(error)}`,
+      {
+        hint: "raise MaxSessions in its sshd, or allow forwarding there (AllowStreamLocalForwarding)",
+        cause: error,
+      },
+    );
   }
 }
 

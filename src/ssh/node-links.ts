@@ -82,6 +82,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #input: NodeLinksInput;
   readonly #pool: ConnectionPool;
   readonly #controlStreams = new Map<string, OpenStream>();
+  readonly #usedMemberSlots = new Set<number>();
   /** The IDs of the nodes whose SSH login or socket stream has timed out before. */
   readonly #slowNodeIds = new Set<string>();
   readonly #gateways = new GatewayLinks((gateway, keepAlive) => this.#connect(gateway, keepAlive, undefined));
@@ -128,15 +129,26 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /**
-   * Opens a stream to the coordinator on a node, on a connection that no transfer delays. That connection is
-   * not tunnelled through another node.
+   * Opens a stream to the coordinator on a node, on a connection that has no other stream, so that a copy of the
+   * database does not delay heartbeats. That connection is not tunnelled through another node.
    */
   async openMemberStream(target: NodeTarget): Promise<MemberStream> {
-    const stream = await this.#openStream(target, PAIR_MEMBER_SOCKET, () =>
-      this.#pool.get(keyOf(target, "member"), () => this.#connect(target, TRANSFER_KEEP_ALIVE, undefined)),
-    );
-    const duplex = wrapChannel(stream.duplex).once("close", stream.release);
-    return { duplex, close: () => void duplex.destroy() };
+    let slot = 0;
+    while (this.#usedMemberSlots.has(slot)) slot += 1;
+    this.#usedMemberSlots.add(slot);
+    const freeSlot = (): void => void this.#usedMemberSlots.delete(slot);
+    try {
+      const stream = await this.#openStream(target, PAIR_MEMBER_SOCKET, () =>
+        this.#pool.get({ ...keyOf(target, "member"), slot }, () =>
+          this.#connect(target, TRANSFER_KEEP_ALIVE, undefined),
+        ),
+      );
+      const duplex = wrapChannel(stream.duplex).once("close", stream.release).once("close", freeSlot);
+      return { duplex, close: () => void duplex.destroy() };
+    } catch (error) {
+      freeSlot();
+      throw error;
+    }
   }
 
   /** Like `openMemberStream`, but on the node's bulk connection. */

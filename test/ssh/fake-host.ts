@@ -20,6 +20,8 @@ export type FakeHostOptions = {
   readonly allowsSocketForwarding?: boolean;
   /** Never answers a request for a socket stream, like an sshd that is still setting up the session. */
   readonly ignoresSocketRequests?: boolean;
+  /** The number of sessions after which a connection gets no further one. */
+  readonly maxSessions?: number;
   readonly allowsTcpForwarding?: boolean;
   /** Agrees to listen on a socket for the client, but does not create it. */
   readonly acceptsListeners?: boolean;
@@ -101,7 +103,9 @@ function authenticate(client: ServerConnection, options: FakeHostOptions, keysTr
 }
 
 function acceptSessions(client: ServerConnection, options: FakeHostOptions, commands: string[]): void {
-  client.on("session", (accept) => {
+  let sessionCount = 0;
+  client.on("session", (accept, reject) => {
+    if (++sessionCount > (options.maxSessions ?? Infinity)) return reject();
     const session = accept();
     session.on("exec", (acceptExec, _reject, { command }) => {
       commands.push(command);

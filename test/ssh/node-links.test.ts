@@ -99,3 +99,20 @@ test("a kept connection does not keep the streams in memory that have ended", as
   Bun.gc(true);
   expect(streams.filter((stream) => stream.deref() !== undefined).length).toBeLessThan(10);
 });
+
+test("a stream gets a new connection if the kept one has no free session", async () => {
+  const { node, options, loginCount } = await startNode();
+  Object.assign(options, { maxSessions: 2 });
+  const links = linksWith();
+  for (let count = 0; count < 3; count++) await links.openControlStream(node);
+  expect(loginCount()).toBe(2);
+});
+
+test("two streams between coordinators never share a connection, and the next stream uses one that is free", async () => {
+  const { node, loginCount } = await startNode();
+  const links = linksWith();
+  const [first] = await Promise.all([links.openMemberStream(node), links.openMemberStream(node)]);
+  await new Promise((resolve) => (first.duplex.once("close", resolve), first.close()));
+  await links.openMemberStream(node);
+  expect(loginCount()).toBe(2);
+});

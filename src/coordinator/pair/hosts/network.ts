@@ -18,7 +18,7 @@ import { DialPolicy } from "../../../ssh/dial-policy.ts";
 
 export type SshPairNetwork = PairNetwork & {
   readonly sharedSsh: SharedSsh;
-  /** Returns a dialer whose streams no transfer delays. */
+  /** Returns a dialer whose streams each have a connection of their own. */
   readonly dialerOf: (node: Node, state: State) => MemberDialer;
   readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[], state: State) => Promise<void>;
   readonly close: () => void;
