@@ -18,7 +18,7 @@ test("routers for HTTP and HTTPS become one route, and what has no translation i
     "traefik.http.routers.c.rule": "Host(`c.test`) && ClientIP(`10.0.0.1`)",
   });
   expect(line).toBe(
-    "x-davit: {ingress: [{host: a.test, path: /api, port: PORT}]} (this leaves out traefik.http.routers.a.middlewares, traefik.http.routers.c.rule)",
+    'x-davit: {ingress: [{host: a.test, path: /api, port: PORT, users: ["NAME:HASH"]}]} (this leaves out traefik.http.routers.a.middlewares, traefik.http.routers.c.rule)',
   );
 });
 
@@ -56,4 +56,17 @@ test.each([LABELS, `deploy: { ${LABELS} }`])("a deployment shows the routes whil
   expect(warningsOf(web(keys), withImage("traefik:v3"))).not.toContain("Traefik");
   model.deploy("proxy", { kind: "replicated", replicas: 1 }, withImage("traefik:v3").template);
   expect(warningsOf(web(keys))).not.toContain("Traefik");
+});
+
+test.each([
+  ["basicauth.users", true],
+  ["ipallowlist.sourcerange", true],
+  ["redirectscheme.scheme", false],
+])("whether the route for a middleware with %s asks for users: %s", (setting, asks) => {
+  const line = ingressLineOf({
+    "traefik.http.routers.a.rule": "Host(`a.test`)",
+    "traefik.http.routers.a.middlewares": "m@docker",
+    [`traefik.http.middlewares.m.${setting}`]: "x",
+  });
+  expect(line?.includes("users:")).toBe(asks);
 });

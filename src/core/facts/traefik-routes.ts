@@ -7,6 +7,9 @@ const HOST = "`[a-z0-9.-]+`";
 /** One alternative of a rule: hosts, and perhaps a prefix of the path. */
 const ALTERNATIVE = new RegExp(`^Host\\((${HOST}(?:,${HOST})*)\\)(?:&&PathPrefix\\(\`(/[\\w./~-]*)\`\\))?$`, "i");
 
+/** A deployment refuses this value, so that a pasted route does not open what a middleware has protected. */
+const USERS_PLACEHOLDER = '["NAME:HASH"]';
+
 /** Returns undefined if no router can be translated. */
 export function ingressLineOf(labels: Labels): string | undefined {
   const settings = new Map(Object.entries(labels).map(([key, value]) => [key.toLowerCase(), value]));
@@ -23,12 +26,28 @@ export function ingressLineOf(labels: Labels): string | undefined {
       keys.some((one) => one.startsWith(`${router}.tls`) && settings.get(one) !== "false") ||
       /secure|https/.test(settings.get(`${router}.entrypoints`) ?? "");
     const port = portOf(settings, settings.get(`${router}.service`));
+    const guard = mayRestrictAccess(settings, router) ? `, users: ${USERS_PLACEHOLDER}` : "";
     for (const target of targets)
-      if (hasTls || !routes.has(target)) routes.set(target, `{${target}, port: ${port}${hasTls ? "" : ", tls: off"}}`);
+      if (guard !== "" || !routes.has(target) || (hasTls && !routes.get(target)?.includes(USERS_PLACEHOLDER)))
+        routes.set(target, `{${target}, port: ${port}${hasTls ? "" : ", tls: off"}${guard}}`);
   }
   if (routes.size === 0) return undefined;
   const note = untranslated.length === 0 ? "" : ` (this leaves out ${untranslated.join(", ")})`;
   return `x-davit: {ingress: [${[...routes.values()].join(", ")}]}${note}`;
+}
+
+/** A middleware that is defined elsewhere is judged by its name. */
+function mayRestrictAccess(settings: ReadonlyMap<string, string>, router: string): boolean {
+  const names = settings.get(`${router}.middlewares`)?.toLowerCase().split(",") ?? [];
+  return names.some((name) => {
+    const prefix = `traefik.http.middlewares.${name.trim().replace(/@.*/, "")}.`;
+    const kind = settings
+      .keys()
+      .find((key) => key.startsWith(prefix))
+      ?.slice(prefix.length)
+      .split(".")[0];
+    return !/redirect|compress|gzip|headers|prefix|ratelimit|retry|buffering/.test(kind ?? name);
+  });
 }
 
 function targetsOf(rule: string): readonly string[] {
