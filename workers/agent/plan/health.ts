@@ -118,7 +118,7 @@ function healthBeforeResult({ nowMs }: ReadinessInput, { status }: TaskRun): Hea
 function healthAfterFailure(assignment: TaskAssignment, run: TaskRun, output: string): Health {
   const wasHealthy = run.hasPassedCheck === true || run.status.healthy === true;
   if (wasHealthy || !hasData(assignment, run)) return { kind: "unhealthy", output };
-  return { kind: "pending", reason: `${WAIT_REASON}, and is not restarted because it has data: ${output}`, output };
+  return { kind: "pending", reason: `health check fails: ${output}; it is not restarted because it has data`, output };
 }
 
 function hasData({ container, volumes }: TaskAssignment, { status }: TaskRun): boolean {
