@@ -148,6 +148,8 @@ export function waitingHint(
   self: string,
   other: string,
 ): string | undefined {
+  if (kind === "forwarding")
+    return `try again. If ${other} has a new address or SSH port, run davit node update ${other} --address HOST:PORT`;
   if (command === undefined) return undefined;
   if (!ENDS_WHEN_OTHER_STARTS.has(kind)) return `on ${kind === "behind" ? other : self}: ${command}`;
   return `on ${other}: ${START_COMMAND}. Only if ${other} cannot be started, on ${self}: ${command}`;
