@@ -113,13 +113,15 @@ test(
 
 test("when the owner's files leave less room, old versions give way, and the history says so", async () => {
   let output = "";
-  for (let round = 1; round <= 4 && !output.includes("cannot return"); round++) {
+  const history = (): Promise<string> => davit("rollout", "history", "guestbook_web");
+  // The oldest version leaves the history with the deployment that has displaced its image.
+  for (let round = 1; round <= 6 && !(await history()).includes("cannot return"); round++) {
     await lab.on("n1", `fallocate -l ${Math.max(1, freeMiB() - 300)}M /root/owner-${round}`);
     output = await pushAndDeploy(`Tight ${round}`);
   }
 
   expect(output).toMatch(/version \d+ of guestbook_web cannot return/);
-  expect(await davit("rollout", "history", "guestbook_web")).toContain("cannot return: its image app:latest@");
+  expect(await history()).toContain("cannot return: its image app:latest@");
   await davit("rollback");
 });
 
