@@ -19,7 +19,8 @@ export function openProxyCommand(
   const child = spawn(env["SHELL"] || "/bin/sh", ["-c", `exec ${command}`], { env });
   const hangUp = (): void => void child.kill("SIGHUP");
   // There is one listener for each host, and more than ten would cause a warning.
-  process.setMaxListeners(process.getMaxListeners() + 1).once("exit", hangUp);
+  process.setMaxListeners(process.getMaxListeners() + 1);
+  process.once("exit", hangUp);
   const stream = new Duplex({
     read: () => void child.stdout.resume(),
     write: (bytes: Uint8Array, _encoding, done) => void child.stdin.write(bytes, done),
