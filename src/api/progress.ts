@@ -25,12 +25,14 @@ import {
   isDownDuringEngineOutage,
   taskName,
 } from "../core/facts/tasks.ts";
+import { certificateName } from "../core/model/ingress.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import type { Rollout } from "../core/model/rollout.ts";
 import { isRunSkipped } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
+import { certificateState } from "./certificate-views.ts";
 import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
 import { summarizeService } from "./service-views.ts";
@@ -90,8 +92,20 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     updated: updatedTasks.length,
     ...(summary.activeTasks.some((task) => isRetrying(task, state.taskStatus.get(task.id))) && { isRetrying: true }),
     ...failedUpdateOf(world, service, outcome),
+    ...missingCertificatesOf(state, summary),
     tasks: views,
   };
+}
+
+function missingCertificatesOf(
+  state: State,
+  { version }: ServiceSummary,
+): Pick<ProgressView, "hostsWithoutCertificate"> {
+  const hosts = (version.spec.ingress ?? []).flatMap((route) => {
+    const name = certificateName(route);
+    return name === undefined || certificateState(state.certificate.get(name)) === "valid" ? [] : route.host;
+  });
+  return hosts.length === 0 ? {} : { hostsWithoutCertificate: [...new Set(hosts)] };
 }
 
 function failedUpdateOf(world: World, service: Service, outcome: Outcome): Pick<ProgressView, "failedUpdate"> {
@@ -492,7 +506,7 @@ function hasStartingTask(world: World, { activeTasks, healthy }: ServiceSummary)
 
 function waitingMessage(
   world: World,
-  { service, version, activeTasks, desiredTaskCount }: ServiceSummary,
+  { service, version, tasks, activeTasks, desiredTaskCount }: ServiceSummary,
   updatedCount: number,
 ): string {
   for (const task of activeTasks) {
@@ -509,7 +523,9 @@ function waitingMessage(
   );
   if (updatedCount > 0 && awaitedPorts.length > 0)
     return `waiting for a task to listen on ${formatPorts(awaitedPorts)}`;
-  if (updatedCount >= desiredTaskCount) return "waiting for old tasks to stop";
+  const hasOldTasks =
+    activeTasks.length > desiredTaskCount || tasks.some((task) => isStopping(task) && mayHaveContainer(world, task));
+  if (updatedCount >= desiredTaskCount && hasOldTasks) return "waiting for old tasks to stop";
   const hasOutdatedTasks = activeTasks.some((task) => !isTaskUpToDate(world.state, service, version, task));
   return `${updatedCount} of ${desiredTaskCount} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;
 }

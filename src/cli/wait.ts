@@ -9,6 +9,8 @@ import { type CliContext, printInfo, delay } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag } from "./flags.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
+import { renderError } from "./render/error.ts";
+import { nextSteps } from "./render/next-steps.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { RepeatedFailures } from "./repeated-failures.ts";
 import { checkRoutesServed, findFailure, timeoutError } from "./wait-errors.ts";
@@ -85,9 +87,9 @@ export async function waitUnlessDetached(
   context: CliContext,
   services: readonly AwaitedService[],
   flags: WaitFlags & Pick<WaitOptions, "rollbackCommand" | "needsRoutes">,
-): Promise<void> {
-  if (flags.detach) return;
-  await waitForServices(context, services, {
+): Promise<readonly ProgressView[]> {
+  if (flags.detach) return [];
+  return await waitForServices(context, services, {
     timeoutMs: flags.timeout ?? DEFAULT_TIMEOUT_MS,
     waitMonitor: flags.waitMonitor,
     failFast: flags.timeout === undefined,
@@ -97,53 +99,68 @@ export async function waitUnlessDetached(
 }
 
 /**
- * Waits for services. Sets the exit code on Ctrl-C; throws `rollout_failed`, `unplaceable`, `conflict`, `timeout` or
- * `unavailable`.
+ * Waits for services, and returns their last progress. Sets the exit code on Ctrl-C; throws `rollout_failed`,
+ * `unplaceable`, `conflict`, `timeout` or `unavailable`.
  */
 export async function waitForServices(
   context: CliContext,
   services: readonly AwaitedService[],
   options: WaitOptions,
-): Promise<void> {
-  if (services.length === 0) return;
+): Promise<readonly ProgressView[]> {
+  if (services.length === 0) return [];
   const printer = new ProgressPrinter(context);
+  let progress: readonly ProgressView[] = [];
+  let end: WaitEnd;
+  try {
+    end = await runUntilStopped(context, options.timeoutMs, (signal) =>
+      followProgress(context, services, { ...options, printer }, signal, (views) => (progress = views)),
+    );
+    if (end === "timeout") throw timeoutError(options.timeoutMs, printer.failedOutput.removeFrom(progress));
+    if (end === "done") {
+      progress = await acceptEarlierRollbacks(context, services, progress);
+      const own = progress.filter(
+        (view) => !services.some(({ id, startsNoRun }) => id === view.serviceId && startsNoRun),
+      );
+      if (own.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
+      const failure = findFailure(printer.failedOutput.removeFrom(own), options.rollbackCommand);
+      if (failure !== undefined) throw failure;
+      if (options.needsRoutes === true) checkRoutesServed(progress);
+    }
+  } catch (error) {
+    printer.finish(progress, renderError(error, false));
+    throw error;
+  }
+  printer.finish(progress, "");
+  if (end === "interrupted") reportInterrupted(context, progress);
+  else for (const line of nextSteps(progress)) printInfo(context, line);
+  return progress;
+}
+
+type WaitEnd = "done" | "interrupted" | "timeout";
+
+/** Aborts `run` on Ctrl-C or after the timeout. */
+async function runUntilStopped(
+  context: CliContext,
+  timeoutMs: number,
+  run: (signal: AbortSignal) => Promise<void>,
+): Promise<WaitEnd> {
   const abort = new AbortController();
-  const outcome: { abortReason?: "interrupted" | "timeout"; lastProgress: readonly ProgressView[] } = {
-    lastProgress: [],
-  };
-  const stopWaiting = (reason: "interrupted" | "timeout"): void => {
-    outcome.abortReason ??= reason;
+  let end: WaitEnd | undefined;
+  const stop = (reason: WaitEnd): void => {
+    end ??= reason;
     abort.abort();
   };
-  const removeInterruptListener = context.onInterrupt(() => stopWaiting("interrupted"));
-  const cancelTimer = context.setTimer(options.timeoutMs, () => stopWaiting("timeout"));
+  const removeInterruptListener = context.onInterrupt(() => stop("interrupted"));
+  const cancelTimer = context.setTimer(timeoutMs, () => stop("timeout"));
   try {
-    await followProgress(
-      context,
-      services,
-      { ...options, printer },
-      abort.signal,
-      (progress) => (outcome.lastProgress = progress),
-    );
+    await run(abort.signal);
   } catch (error) {
-    if (outcome.abortReason === undefined) throw error;
+    if (!abort.signal.aborted) throw error;
   } finally {
     cancelTimer();
     removeInterruptListener();
   }
-  if (outcome.abortReason === "interrupted") reportInterrupted(context, outcome.lastProgress);
-  else if (outcome.abortReason === "timeout")
-    throw timeoutError(options.timeoutMs, printer.withoutPrintedOutput(outcome.lastProgress));
-  else {
-    const progress = (await acceptEarlierRollbacks(context, services, outcome.lastProgress)).map((view) =>
-      services.some(({ id, startsNoRun }) => id === view.serviceId && startsNoRun) ? { ...view, ok: true } : view,
-    );
-    if (progress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
-    const failure = findFailure(printer.withoutPrintedOutput(progress), options.rollbackCommand);
-    if (failure !== undefined) throw failure;
-    if (options.needsRoutes === true) checkRoutesServed(progress);
-    reportOutcome(context, progress, options);
-  }
+  return end ?? "done";
 }
 
 /**
@@ -162,8 +179,11 @@ async function acceptEarlierRollbacks(
   return progress.map((view) => {
     const version = services.find(({ id }) => id === view.serviceId)?.acceptedVersion;
     if (!rolledBack.includes(view) || version === undefined || version !== versions.get(view.serviceId)) return view;
-    printInfo(context, `${view.service} runs version ${version}; the rollback belongs to an earlier update`);
-    return { ...view, ok: true };
+    return {
+      ...view,
+      ok: true,
+      message: `${view.service} runs version ${version}; the rollback belongs to an earlier update`,
+    };
   });
 }
 
@@ -211,7 +231,7 @@ async function followProgress(
 ): Promise<void> {
   const ids = services.map(({ id }) => id);
   const outage = new OutageTracker(context, (line) => printer.printLine(line));
-  const failures = new RepeatedFailures(options.failFast ? expectedVersions(services) : new Map());
+  const failures = new RepeatedFailures(expectedVersions(services), options.failFast);
   while (!signal.aborted) {
     try {
       const client = await context.client();
@@ -253,28 +273,4 @@ function withServiceName(view: ProgressView, services: readonly AwaitedService[]
 function reportInterrupted(context: CliContext, lastProgress: readonly ProgressView[]): void {
   const names = lastProgress.filter((service) => !service.done).map((service) => service.service);
   reportDetached(context, { operation: "the change", progressCommand: ["davit service ps", ...names].join(" ") });
-}
-
-/**
- * Prints the next steps. In the state `trial`, new tasks run beside the old tasks until the new ones are promoted. In
- * the state `switched`, the new tasks get the traffic, and the old tasks are kept for a rollback. In the state
- * `watching`, davit monitors the service after an update.
- */
-function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
-  for (const { service, state, message } of progress) {
-    if (state === "trial") printInfo(context, `${service}: ${message}. ${promotionHint(service)}`);
-    if (state === "switched") printInfo(context, `${service}: ${message}. ${oldTasksHint(service)}`);
-  }
-  const monitoredServices = progress.filter((service) => service.state === "watching");
-  if (monitoredServices.length === 0 || options.waitMonitor) return;
-  const names = monitoredServices.map(({ service }) => service).join(", ");
-  printInfo(context, `done; monitoring continues in the background: ${names}`);
-}
-
-function promotionHint(service: string): string {
-  return `To continue, run davit rollout promote ${service}; to return to the old version, davit rollout abort ${service}`;
-}
-
-function oldTasksHint(service: string): string {
-  return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
 }

@@ -129,6 +129,8 @@ export const progressSchema = z
     failedUpdate: optional(z.object({ task: optional(taskSchema), updatedServices: z.array(text) })),
     /** Set if the tasks are as wanted, but no node serves the service's HTTP routes. */
     isUnserved: optional(z.boolean()),
+    /** The host names of the service's routes that have no certificate yet. Absent if there are none. */
+    hostsWithoutCertificate: optional(z.array(text)),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
     desired: integer,

@@ -44,7 +44,7 @@ test.each([
     const { backend, cli } = await startBadUpdate();
     backend.run(delayMs);
     const done = cli.run("deploy", "-f", "bad.yaml");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     backend.run(60_000);
     expect(await done).toBe(6);
     expect(cli.stderr).toContain("rolled back to version 1");
@@ -77,12 +77,12 @@ async function crashDuringDeployment(apiImage: string, isSeenLive: boolean): Pro
   backend.run(60_000);
   write("web:bad", apiImage);
   const done = cli.run("deploy");
-  await until(() => cli.stderr.includes("shop_web: converging"));
+  await until(() => cli.hasProgress);
   model.planUntilIdle();
   for (const { id, specVersion, serviceId } of model.state.task.values())
     if (specVersion === 2 && model.state.service.get(serviceId)?.name === "shop_web")
       model.status(id, { state: "failed", reason: "exit code 1", lastOutput: "boom" });
-  if (isSeenLive) await until(() => cli.stderr.includes("boom"));
+  if (isSeenLive) await until(() => cli.stderr.includes("exit code 1"));
   backend.run(60_000);
   expect(await done).toBe(6);
   return cli;

@@ -2,8 +2,6 @@
 
 import { expect, test } from "vitest";
 import type { CallRoute } from "../../src/client/types.ts";
-import { progressLines } from "../../src/cli/render/progress.ts";
-import { noColor } from "../../src/cli/render/color.ts";
 import { waitUnlessDetached } from "../../src/cli/wait.ts";
 import type { ProgressView } from "../../src/contract/system.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
@@ -15,7 +13,7 @@ import { progressView, taskView } from "./views.ts";
 function serviceWith(name: string, task: Partial<TaskView>): ProgressView {
   const { healthy: _healthy, ...unchecked } = taskView(`${name}.1`);
   const message = task.reason === undefined ? "0 of 1 tasks are healthy" : `${name}.1: ${task.reason}`;
-  return progressView(name, { desired: 1, healthy: 0, message, tasks: [{ ...unchecked, ...task }] });
+  return progressView(name, { desired: 1, healthy: 0, updated: 0, message, tasks: [{ ...unchecked, ...task }] });
 }
 
 /** Returns the progress of a task that starts and crashes once for each reason. */
@@ -43,13 +41,16 @@ async function waitThrough(steps: readonly (readonly ProgressView[])[], flags: {
     detach: false,
     waitMonitor: false,
     ...flags,
-  }).catch((cause: unknown) => cause);
+  }).then(
+    () => undefined,
+    (cause: unknown) => cause,
+  );
   return { error, stderr: cli.stderr };
 }
 
 test("the CLI does not print the last output of a crashing task of another version", async () => {
-  const { stderr } = await waitThrough(crashes(["exit code 1"], { isOutdated: true }).map((web) => [web]));
-  expect(stderr).toContain("failed: exit code 1");
+  const { stderr } = await waitThrough(crashes(EQUAL, { isOutdated: true }).map((web) => [web]));
+  expect(stderr).toContain("web.1 (old) on n1: exit code 1");
   expect(stderr).not.toContain("no config");
 });
 
@@ -62,9 +63,8 @@ test("the CLI prints a crashing task's failure and last output once, and stops w
   });
   expect(error).toMatchObject({ details: [{ message: "exit code 1" }] });
   expect(stderr.split("\n")).toEqual([
-    "web.1 on n1: starting",
-    "web: converging, 0 of 1 healthy",
-    "web.1 on n1: failed: exit code 1",
+    "  … web  0 of 1 healthy  web.1 on n1: exit code 1",
+    "  ✗ web  failed                     0.0 s",
     "last output of web.1:",
     "  no config",
     "  bye",
@@ -102,13 +102,28 @@ test("after a rollback, the CLI's last line of output mentions the rollback only
   }
   const cli = new Harness({ client });
   const done = cli.run("service", "rollback", "shop_web");
-  await until(() => cli.stderr.includes("rolling back"));
+  await until(() => cli.hasProgress);
   backend.run(30_000);
   expect(await done).toBe(0);
-  expect(cli.stderr).toMatch(/^shop_web: rolled back to version 1 by request; 2 of 2 healthy\n$/m);
+  expect(cli.stderr).toMatch(
+    /^ {2}✓ shop_web {2}2 of 2 healthy on n1 +0.0 s {2}rolled back to version 1 by request\n$/,
+  );
 });
 
-test("a task on a lost node is not shown as healthy", () => {
-  const tasks = [taskView("web.1", { unseenSince: "2026-01-01T00:00:00.000Z" })];
-  expect(progressLines([progressView("web", { tasks })], 9, noColor)[1]).toMatch(/ {2}unknown \(was running\)$/);
+test("a failure that heals takes one line, without the task's output", async () => {
+  const { stderr } = await waitThrough(crashes(["exit code 1", "exit code 1"]).map((web) => [web]));
+  expect(stderr).toMatch(/^ {2}… web .*exit code 1\n {2}✓ web .*\n$/);
+});
+
+test("a missing external volume ends even a wait with --timeout, unless the next attempt finds it", async () => {
+  const reason = "external volume data is not on n1: create it";
+  const steps = [1, 2].map((attempt) => [
+    serviceWith("web", { state: "rejected", attempt, reason }),
+    serviceWith("db", {}),
+  ]);
+  expect((await waitThrough(steps, { timeout: 300_000 })).error).toMatchObject({
+    code: "rollout_failed",
+    details: [{ message: reason }],
+  });
+  expect((await waitThrough(steps.slice(1))).error).toBeUndefined();
 });

@@ -72,6 +72,11 @@ export class Harness {
     this.#interrupt?.();
   }
 
+  /** Whether a waiting command has received its first progress: besides its timeout, it then has a timer to refresh it. */
+  get hasProgress(): boolean {
+    return this.canInterrupt && this.#timers.size > 1;
+  }
+
   get canInterrupt(): boolean {
     return this.#interrupt !== undefined;
   }
@@ -79,7 +84,7 @@ export class Harness {
   /** Advances the clock and fires every timer that is due within this time. */
   elapse(ms: number): void {
     this.nowMs += ms;
-    for (const [run, delayMs] of this.#timers) {
+    for (const [run, delayMs] of new Map(this.#timers)) {
       if (delayMs > ms) continue;
       this.#timers.delete(run);
       run();

@@ -306,7 +306,7 @@ describe("habits from Docker Compose", () => {
   test("`deploy`, `ps` and `service ls` show a service's published ports, and `ps` names the services that are stopped", async () => {
     const { davit } = await project(WEB);
     for (const line of ["ps", "service ls"]) expect((await davit(line)).stdout).toContain("127.0.0.1:8090→80 30000→81");
-    expect((await davit("stop")).stderr).toMatch(/^shop_web: stopped$/m);
+    expect((await davit("stop")).stderr).toMatch(/^ {2}✓ shop_web {2}stopped/m);
     expect((await davit("ps")).stderr).toContain("stopped: shop_web; davit start");
     expect((await davit("stack ls")).stdout).toContain("(1 stopped)");
     expect((await davit("deploy")).stderr).toContain("shop_web is published on every node: 127.0.0.1:8090→80");
@@ -346,8 +346,8 @@ describe("habits from Docker Compose", () => {
     const { davit } = await project("services: { db: { image: db:v1, volumes: [data:/data] } }\nvolumes: { data: {} }");
     const lines = (await davit("restart")).stderr.split("\n");
     expect(lines).toEqual([...new Set(lines)]);
-    expect(lines.filter((line) => line.includes("(healthy)"))).toEqual([
-      expect.stringMatching(/^shop_db.1 on n\d: running/),
+    expect(lines.filter((line) => line.includes("healthy"))).toEqual([
+      expect.stringMatching(/✓ shop_db {2}1 of 1 healthy on n\d /),
     ]);
   });
 
@@ -436,7 +436,7 @@ describe("habits from Docker Compose", () => {
     backend.run(20_000);
     for (const { id } of backend.model.state.task.values())
       backend.model.status(id, { state: "complete", exhausted: true, exitCode: 0 });
-    expect((await davit("deploy")).stderr).toContain("shop_db: completed; davit start shop_db runs it again");
+    expect((await davit("deploy")).stderr).toMatch(/shop_db +completed +davit start shop_db runs it again/);
     expect(await client("GET /v1/stacks")).toMatchObject([{ state: "healthy", completed: 1 }]);
     expect(await davit("start db")).toMatchObject({ code: 0, stdout: "starting shop_db\n" });
     expect(await running()).toEqual({ shop_db: 1 });
@@ -527,7 +527,8 @@ test("a cancelled `job run` suggests starting a new run, and rolling back a job 
   );
   const cli = new Harness({ client, cwd });
   const waiting = cli.run("job", "run", "seed");
-  await until(() => (backend.run(100), cli.stderr !== ""), 30_000);
+  await until(() => cli.hasProgress, 30_000);
+  backend.run(100);
   expect((await davit("job cancel seed")).stderr).toContain("shop_seed: cancelled");
   expect([await waiting, cli.stderr]).toEqual([6, expect.stringContaining("hint: davit job run shop_seed starts")]);
   await davit("deploy -d", { env: { TAG: "v2" } });

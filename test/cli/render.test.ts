@@ -3,17 +3,16 @@
 import { describe, expect, test } from "vitest";
 import { renderNodes } from "../../src/cli/node/commands.ts";
 import { sanitize, sanitizeKeepingColors, toSafeJson } from "../../src/cli/render/sanitize.ts";
-import { createColorizer, noColor } from "../../src/cli/render/color.ts";
+import { createColorizer } from "../../src/cli/render/color.ts";
 import { renderError, renderErrorAsJson } from "../../src/cli/render/error.ts";
 import { LiveLines } from "../../src/cli/render/live.ts";
-import { progressLines } from "../../src/cli/render/progress.ts";
 import { truncate, renderTable } from "../../src/cli/render/table.ts";
 import { renderTasks } from "../../src/cli/render/tasks.ts";
 import { formatBytes } from "../../src/core/model/format-bytes.ts";
 import { formatAge, formatDuration } from "../../src/client/units.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { renderScreen } from "./harness.ts";
-import { nodeView, NOW_MS, progressView, taskView } from "./views.ts";
+import { nodeView, NOW_MS, taskView } from "./views.ts";
 
 describe("tables", () => {
   test("a table column is as wide as its widest cell, also with wide characters and colours", () => {
@@ -123,29 +122,6 @@ describe("text from containers and hosts", () => {
 });
 
 describe("progress", () => {
-  test("the progress display has a line for every task when there is enough room", () => {
-    expect(progressLines([progressView("shop_web")], 23, noColor)).toEqual([
-      "shop_web: converging, 1 of 2 healthy",
-      "  shop_web.1                n1            running (healthy)",
-      "  shop_web.2                n1            starting",
-    ]);
-  });
-
-  test("when the progress display does not fit the terminal, it omits healthy tasks first, then all tasks", () => {
-    const services = ["a", "b", "c"].map((name) => progressView(name));
-    expect(progressLines(services, 6, noColor).filter((line) => line.startsWith("  "))).toEqual([
-      "  a.2                       n1            starting",
-      "  b.2                       n1            starting",
-      "  c.2                       n1            starting",
-    ]);
-    expect(progressLines(services, 5, noColor)).toHaveLength(3);
-  });
-
-  test("the progress line of a removed service has no count of healthy tasks", () => {
-    const view = progressView("web", { state: "removed", done: true, message: "removed", tasks: [] });
-    expect(progressLines([view], 20, noColor)).toEqual(["web: removed"]);
-  });
-
   test("the CLI redraws its live status lines in place below the permanent output, and never exceeds the terminal's height", () => {
     let writes = "";
     const live = new LiveLines(

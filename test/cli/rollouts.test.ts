@@ -23,7 +23,7 @@ describe("canary and blue-green rollouts", () => {
   test("when a canary awaits promotion, `service update` suggests the next commands and exits; `rollout promote` then waits for the service to converge", async () => {
     const { backend, cli } = await deployWeb(CANARY);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stderr).toContain(
@@ -35,16 +35,16 @@ describe("canary and blue-green rollouts", () => {
     );
     const promoted = cli.run("rollout", "promote", "shop_web");
     await until(() => cli.stdout.includes("promoted version 2 of shop_web"));
-    await until(() => cli.stderr.split("shop_web: trial").length > 2);
+    await until(() => cli.hasProgress);
     backend.run(20_000);
     expect(await promoted).toBe(0);
-    expect(cli.stderr).toContain("shop_web: converged, 2 of 2 healthy");
+    expect(cli.stderr).toContain("✓ shop_web  2 of 2 healthy");
   });
 
   test("after a blue-green switch the CLI explains how to roll back, and `rollout abort` creates no new tasks", async () => {
     const { backend, cli } = await deployWeb(GREEN);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stderr).toContain(

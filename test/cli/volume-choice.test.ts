@@ -22,7 +22,7 @@ test("`volume ls` shows the date of a volume's outdated copy, and `volume use` r
   await cli.run("volume", "ls");
   expect(cli.stdout).toMatch(/n1, n2 \(old data, used (2 h|120 min) ago\)/);
   const used = cli.run("volume", "use", "shop_data", "--node", "n2");
-  await vi.waitFor(() => expect(cli.stderr).toContain("shop_store: converging"), { timeout: 20_000 });
+  await vi.waitFor(() => expect(cli.hasProgress).toBe(true), { timeout: 20_000 });
   expect(cli.stdout).toContain("shop_data is used on n2 from now on; the data on n1 stays until davit volume prune");
   backend.run(20_000);
   expect(await used, cli.stderr).toBe(0);

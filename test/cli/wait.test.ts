@@ -20,57 +20,46 @@ async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { read
 }
 
 describe("waiting for a change", () => {
-  test("without a terminal, `service update` prints one line per change, exits when the service converges, and says that the update is still being monitored", async () => {
+  test("without a terminal, `service update` prints one line, and exits when the service converges", async () => {
     const { backend, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stdout).toBe("shop_web is updating to version 2\n");
-    expect(cli.stderr).toMatch(/^shop_web\.1 on n1: running/m);
-    expect(cli.stderr).toMatch(/^done; monitoring continues in the background: shop_web\n$/m);
-    expect(cli.stderr).not.toContain("\u001b");
-    const lines = cli.stderr.trim().split("\n");
-    expect(lines).toEqual([...new Set(lines)]);
+    expect(cli.stderr).toBe("  ✓ shop_web  2 of 2 healthy on n1       0.0 s\n");
   });
 
   test("with --wait-monitor, the CLI waits until an update's monitor period is over", async () => {
-    const { backend, cli } = await deployWeb();
+    const { backend, cli } = await deployWeb({ isTerminal: true });
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--wait-monitor");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     backend.run(5_000);
-    await until(() => cli.stderr.includes("shop_web: monitoring"));
+    await until(() => cli.stderr.includes("2 of 2 healthy, monitoring"));
+    expect(cli.stderr).not.toContain("✓");
     backend.run(20_000);
     expect(await done).toBe(0);
-    expect(cli.stderr).toContain("shop_web: converged, 2 of 2 healthy");
-    expect(cli.stderr).not.toContain("continues in the background");
+    expect(cli.stderr).toContain("✓ shop_web  2 of 2 healthy");
   });
 
   test("on a terminal, the progress of a change is redrawn in place and in colour", async () => {
     const { backend, cli } = await deployWeb({ isTerminal: true, hasColor: true });
     const done = cli.run("service", "scale", "shop_web=3");
-    await until(() => cli.stderr.includes("converging"));
+    await until(() => cli.hasProgress);
     backend.run(20_000);
     expect(await done).toBe(0);
     const shown = renderScreen(cli.screen);
     expect(Bun.stripANSI(shown)).toBe(
-      [
-        "shop_web is scaled to 3",
-        "shop_web: converged, 3 of 3 healthy",
-        "  shop_web.1                n1            running (healthy)",
-        "  shop_web.2                n1            running (healthy)",
-        "  shop_web.3                n1            running (healthy)",
-        "",
-      ].join("\n"),
+      ["shop_web is scaled to 3", "  ✓ shop_web  3 of 3 healthy on n1   0.0 s", ""].join("\n"),
     );
-    expect(shown).toContain("\u001b[32mconverged");
+    expect(shown).toContain("\u001b[32m✓");
   });
 
   test("when a rollout fails, the waiting CLI command prints the task's failure reason and a rollback hint, and exits with 6", async () => {
     const { backend, cli } = await deployWeb();
     backend.model.broken.add("web:bad");
     const done = cli.run("service", "update", "shop_web", "--image", "web:bad");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     for (const task of backend.model.state.task.values())
       if (task.specVersion === 2)
         backend.model.status(task.id, { state: "failed", reason: "exit code 1", lastOutput: "boom" });
@@ -91,7 +80,7 @@ describe("waiting for a change", () => {
     async (argv, message) => {
       const { backend, client, cli } = await deployWeb();
       const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-      await until(() => cli.stderr.includes("shop_web: converging"));
+      await until(() => cli.hasProgress);
       backend.run(500);
       expect(await new Harness({ client }).run(...argv, "--detach")).toBe(0);
       backend.run(30_000);
@@ -103,7 +92,7 @@ describe("waiting for a change", () => {
   test("while `service update` waits for its rollout, scaling the service up does not make the command fail", async () => {
     const { backend, client, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
     backend.run(30_000);
     expect(await done).toBe(0);
@@ -158,7 +147,7 @@ describe("waiting for a change", () => {
   test("when the CLI times out waiting for a service, it names the service and says that the change continues", async () => {
     const { cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--timeout", "30s");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     cli.elapse(30_000);
     expect(await done).toBe(5);
     expect(cli.stderr).toMatch(/davit: timed out after 30 s: shop_web: \S/);
@@ -168,7 +157,7 @@ describe("waiting for a change", () => {
   test("when Ctrl-C interrupts a waiting command, the CLI exits with 130 and says that the change continues and how to follow it", async () => {
     const { cli, client } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
-    await until(() => cli.stderr.includes("shop_web: converging"));
+    await until(() => cli.hasProgress);
     cli.interrupt();
     expect(await done).toBe(130);
     expect(cli.stderr).toContain(
@@ -180,11 +169,11 @@ describe("waiting for a change", () => {
   test("`stack rm` waits until the stack's services and tasks are gone", async () => {
     const { backend, cli } = await deployWeb();
     const done = cli.run("stack", "rm", "shop");
-    await until(() => cli.stderr.includes("removing"));
+    await until(() => cli.hasProgress);
     backend.run(30_000);
     expect(await done).toBe(0);
     expect(cli.stdout).toContain("  - service shop_web");
-    expect(cli.stderr).toContain("shop_web: removed");
+    expect(cli.stderr).toContain("✓ shop_web  removed");
     expect([...backend.model.state.task.values()]).toEqual([]);
   });
 
@@ -196,9 +185,9 @@ describe("waiting for a change", () => {
     const deletion = { id: "shop_data", stack: "shop", targets, requestedAtMs: 0 };
     backend.model.state.volumeDeletion.set("shop_data", deletion);
     const done = cli.run("stack", "rm", "shop", "--volumes");
-    await until(() => cli.stderr.includes("removing"));
+    await until(() => cli.hasProgress);
     backend.run(30_000);
-    await until(() => cli.stderr.includes("shop_web: removed"));
+    await until(() => cli.stderr.includes("✓ shop_web  removed"));
     expect((await listIfSupported(client("GET /v1/volume-deletions")))[0]?.nodes).toHaveLength(2);
     await backend.mutate(recordDataDeleted("shop_data", up, true));
     expect(await done).toBe(0);
@@ -220,7 +209,7 @@ describe("waiting for a change", () => {
     });
     const startMs = cli.nowMs;
     const done = cli.run("stack", "rm", "shop", "blog", "--volumes");
-    await until(() => cli.stderr.includes("removing"));
+    await until(() => cli.hasProgress);
     backend.run(30_000);
     // The command's clock advances when it pauses between two polls.
     await until(() => cli.nowMs > startMs);
@@ -274,7 +263,7 @@ describe("a coordinator that becomes unreachable during a wait", () => {
     expect(code).toBe(0);
     expect(cli.stderr.match(/trying again for 60 s/g)).toHaveLength(1);
     expect(cli.stderr.match(/the coordinator answers again/g)).toHaveLength(1);
-    expect(cli.stderr).toContain("web: converged");
+    expect(cli.stderr).toContain("✓ web  ");
   });
 
   /** Drains an empty node. The first `failures` requests for its tasks fail. */

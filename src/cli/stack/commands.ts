@@ -24,7 +24,7 @@ import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/pending-deletions.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { renderPlan } from "./deploy.ts";
+import { renderPlan } from "./render-plan.ts";
 import { YES_FLAG, type YesFlag } from "../project/conflict.ts";
 
 /** davit stack ls */

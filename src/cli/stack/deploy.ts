@@ -1,8 +1,8 @@
 // Defines `davit deploy`, which loads a stack, sends it, prints the plan and waits for the services.
 
 import { buildCommand } from "@stricli/core";
-import type { ServiceView } from "../../contract/services.ts";
 import type { DeployView } from "../../contract/stacks.ts";
+import type { ProgressView } from "../../contract/system.ts";
 import { mapAt, type MapNode } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
@@ -20,7 +20,6 @@ import { completeProjectServiceNames } from "../project/project.ts";
 import { confirmEnvFiles, describeEnv } from "../project/env-files.ts";
 import { confirmDeployment } from "../project/other-project.ts";
 import { variadicRefArgument } from "../refs.ts";
-import { formatHostPort } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import {
   withAcceptedVersion,
@@ -38,18 +37,19 @@ import {
   withOnlyServices,
 } from "./deploy-arguments.ts";
 import { withSourceLocations } from "../../compose/error-locations.ts";
-import { buildImages, describeUnbuiltImages } from "./build.ts";
+import { buildImages } from "./build.ts";
 import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
-import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
+import { EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
 import { warnOfInactiveProfiles } from "./inactive-profiles.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
-import { isAnyAddress } from "../../core/model/published-port.ts";
 import { warnOfStaleImages } from "./stale-images.ts";
 import { warnOfSourceMounts } from "./source-mounts.ts";
-import { describeOrder } from "../../client/update-order.ts";
+import { printPorts } from "./print-ports.ts";
+import { renderPlan } from "./render-plan.ts";
+import { renderResult } from "./render-result.ts";
 import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
 
 type DeployFlags = YesFlag &
@@ -92,6 +92,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     },
   },
   async func(flags, ...names) {
+    const startedAtMs = this.nowMs();
     checkDeployArguments(flags, names);
     const compose = await readCompose(
       this,
@@ -118,7 +119,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       warnOfSourceMounts(context, selected);
       await deployStack(
         context,
-        { ...compose, stack, isPartial: names.length > 0 },
+        { ...compose, stack, isPartial: names.length > 0, startedAtMs },
         { ...flags, dryRun, detach: flags.detach && !flags.wait },
       );
     };
@@ -139,6 +140,8 @@ function withoutOutput(context: CliContext): CliContext {
 
 type LoadedStack = Pick<ComposeResult, "stack" | "merged" | "folders" | "writableFolders" | "directory" | "project"> & {
   readonly isPartial?: boolean;
+  /** When the command began. Absent if the caller prints the addresses itself. */
+  readonly startedAtMs?: number;
 };
 
 /** Deploys a stack, prints the plan, and waits for its services. */
@@ -150,7 +153,7 @@ export async function deployStack(
     Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
 ): Promise<void> {
   const client = await context.client();
-  const { stack, merged, directory, project, isPartial = false } = loaded;
+  const { stack, merged, directory, project, isPartial = false, startedAtMs } = loaded;
   await requireFunctionSupport(client, stack);
   const servicesBefore = await client("GET /v1/services", { stack: stack.name });
   if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
@@ -192,11 +195,13 @@ export async function deployStack(
   const toRestart = awaitedServices.filter(({ name }) => flags.forceRecreate === true || editedNames.includes(name));
   awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
   const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
-  await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
+  const progress = await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
   if (flags.detach || isDetached(context)) return;
   await checkEdits();
   await warnAboutVolumes(plan, true);
   await printPorts(context, servicesAfter, plan);
+  const result = { stack, isPartial, services: servicesAfter, progress };
+  if (startedAtMs !== undefined) printInfo(context, renderResult(result, context.nowMs() - startedAtMs));
 }
 
 /** Sends the folders first, so that new tasks and migrations see the edited files. Names the services that got an import. */
@@ -261,31 +266,12 @@ function waitForDeployment(
   services: readonly AwaitedService[],
   flags: WaitFlags,
   hasEditedFiles: boolean,
-): Promise<void> {
+): Promise<readonly ProgressView[]> {
   if (hasEditedFiles)
     return waitUnlessDetached(context, services, { ...flags, needsRoutes: true, rollbackCommand: false });
   const updates = steps.filter(({ kind, subject }) => kind === "update" && subject.kind === "service");
   const rollback = updates.length > 1 ? { rollbackCommand: `davit stack rollback ${stack}` } : {};
   return waitUnlessDetached(context, services, { ...flags, needsRoutes: true, ...rollback });
-}
-
-/** Lists the published ports of the new and changed services. */
-async function printPorts(context: CliContext, services: readonly ServiceView[], { steps }: DeployView): Promise<void> {
-  const published = services.filter(
-    ({ name, publishedPorts = [] }) =>
-      publishedPorts.length > 0 && steps.some(({ kind, subject }) => kind !== "unchanged" && subject.name === name),
-  );
-  if (published.length === 0) return;
-  const client = await context.client();
-  // The deployment has succeeded, so a failure of this request must not fail the command.
-  const nodes = await client("GET /v1/nodes").catch(() => []);
-  const hasEdgeNodes = nodes.some(({ edge }) => edge !== undefined);
-  const where = hasEdgeNodes ? "every node of the main site and of the sites where it runs" : "every node";
-  const placeOf = (hostIp = ""): string =>
-    isAnyAddress(hostIp) || hostIp.startsWith("127.") ? where : "a node only if it has that address";
-  for (const { name, publishedPorts = [] } of published)
-    for (const [place, ports] of Map.groupBy(publishedPorts, ({ hostIp }) => placeOf(hostIp)))
-      printInfo(context, `${name} is published on ${place}: ${ports.map(formatHostPort).join(" ")}`);
 }
 
 /**
@@ -303,21 +289,4 @@ async function reportNoActiveServices(
   const reason = `no service is active: ${describeNeededProfiles(merged)}`;
   if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
   printInfo(context, `warning: ${reason}. This removes the stack's services`);
-}
-
-const STEP_SYMBOLS = { create: "+", update: "~", remove: "-", unchanged: "=" } as const;
-
-/** Renders the plan of a deployment, one line per step. */
-export function renderPlan(plan: DeployView): string {
-  const lines = plan.steps.map(
-    ({ kind, subject, description, order }) =>
-      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${describeUnbuiltImages(description)}`}${order === undefined ? "" : `\n      ${describeOrder(order)}`}`,
-  );
-  const changes = plan.steps.filter((step) => step.kind !== "unchanged").length;
-  const summary =
-    changes === 0
-      ? `${plan.stack}: nothing to change`
-      : `${plan.stack}: ${changes} ${changes === 1 ? "change" : "changes"}${plan.dryRun ? " (dry run: nothing was done)" : ""}`;
-  const expiry = plan.expiresAt === undefined ? [] : [describeExpiry(plan.stack, plan.expiresAt)];
-  return [summary, ...lines.map((line) => `  ${line}`), ...expiry].join("\n");
 }
