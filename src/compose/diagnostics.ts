@@ -23,11 +23,23 @@ export function reportedWarnings(warnings: readonly Problem[]): readonly Problem
 
 /** Formats warnings as lines. Warnings with the same message become one line, which shows the first location. */
 export function renderWarnings(warnings: readonly Problem[]): readonly string[] {
-  return [...Map.groupBy(warnings, ({ message }) => message).values()].flatMap((group) => {
+  return [...Map.groupBy(mergeEmptyFolders(warnings), ({ message }) => message).values()].flatMap((group) => {
     const [first] = group;
     if (first === undefined) return [];
     const otherCount = group.length - 1;
     return `${renderProblem(first)}${otherCount === 0 ? "" : ` (and ${otherCount} more of the same)`}`;
+  });
+}
+
+/** Folders without files are usual in a new project. One warning remains, for a user who expected them to hold data. */
+function mergeEmptyFolders(warnings: readonly Problem[]): readonly Problem[] {
+  const group = warnings.filter(({ emptyFolder }) => emptyFolder !== undefined);
+  if (group.length < 2) return warnings;
+  const sources = group.map(({ emptyFolder }) => `'${emptyFolder}'`).join(", ");
+  const message = `${sources} have no files here, so their volumes are empty at the first deploy`;
+  return warnings.flatMap((warning) => {
+    if (warning === group[0]) return { ...warning, path: "", message };
+    return group.includes(warning) ? [] : warning;
   });
 }
 

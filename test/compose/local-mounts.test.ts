@@ -5,6 +5,7 @@ import { decodeFolder, type FolderEntry } from "../../src/core/model/folder-cont
 import type { Mount } from "../../src/core/model/mounts.ts";
 import type { VolumeSpec } from "../../src/core/model/service-spec.ts";
 import { load, type Options, problems, services, warnings, web } from "./harness.ts";
+import { renderWarnings } from "../../src/compose/diagnostics.ts";
 
 function mounts(volumes: string, options: Options = {}): readonly Mount[] {
   return web(`volumes: ${volumes}`, options).template.container.mounts;
@@ -40,6 +41,14 @@ describe("mounts of a missing or empty local folder", () => {
     ]);
     expect(warnings(loaded)).toEqual([
       `compose.yaml:1:38 services.web.volumes[0]: ${found}, so its volume is empty at the first deploy`,
+    ]);
+  });
+
+  test("missing folders share one warning, and a path that looks like a file keeps its own", () => {
+    const loaded = load(`${WEB_VOLUMES_PREFIX}['./data:/data', './logs:/logs', './app.conf:/app.conf']}}`);
+    expect(renderWarnings(loaded.warnings)).toEqual([
+      expect.stringContaining("'./data', './logs' have no files here"),
+      expect.stringMatching(/app.conf.*if it should be a file/),
     ]);
   });
 

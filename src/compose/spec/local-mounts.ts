@@ -258,11 +258,12 @@ export class LocalMounts {
     }
     const entries = this.#entriesOf(mount, small);
     if (entries?.length === 0 && !hasVolume)
-      reader.reportWarning(
+      reader.warnings.push({
         at,
-        keyPath,
-        `'${source}' ${contents === undefined ? "does not exist" : "is empty"}, so its volume is empty at the first deploy${fileHint(target)}`,
-      );
+        path: keyPath,
+        message: `'${source}' ${contents === undefined ? "does not exist" : "is empty"}, so its volume is empty at the first deploy${fileHint(target)}`,
+        ...(!FILE_NAME.test(target) && { emptyFolder: source }),
+      });
     const root = small.kind === "ok" && !hasVolume && deployed?.paths !== undefined ? small.emptyRoot : undefined;
     // The user of this machine means nothing to other services, which need the owner that their image has there.
     const keepsOwner =

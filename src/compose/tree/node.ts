@@ -44,6 +44,8 @@ export type Problem = {
   readonly at: SourceLocation;
   readonly path: string;
   readonly kind?: "files_not_sent";
+  /** Set on the warning about a writable folder without files: its path. */
+  readonly emptyFolder?: string;
   readonly message: string;
 };
 
