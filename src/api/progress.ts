@@ -39,11 +39,15 @@ import { summarizeService } from "./service-views.ts";
 import { mayFitSoon } from "./unplaced-tasks.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 import { compareTasks, taskView } from "./tasks.ts";
+import { ALL_HEALTHY, describeCount } from "../core/model/routine-progress.ts";
 
 /** After this many failed attempts, a task counts as failing persistently. */
 const PERSISTENT_FAILURE_ATTEMPTS = 3;
 
-type Outcome = Pick<ProgressView, "state" | "done" | "ok" | "result" | "message" | "failedDependency">;
+type Outcome = Pick<
+  ProgressView,
+  "state" | "done" | "ok" | "result" | "message" | "failedDependency" | "awaitedDependency"
+>;
 
 /**
  * Returns the progress of a service. With `waitMonitor`, the service is not done until the rollout's monitor period has
@@ -75,7 +79,7 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
   }
   if (isJobMode(service.mode)) {
     const progress = jobProgress(world, service, tasks, dependencyOutcome(world, service, tasks));
-    return { service: service.name, serviceId, ...progress, tasks: views };
+    return { service: service.name, serviceId, ...progress, isJob: true, tasks: views };
   }
   const summary = summarizeService(world, service, tasks);
   const healthyOrCompletedTasks = summary.activeTasks.filter(
@@ -91,6 +95,7 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     healthy: summary.healthy.length,
     updated: updatedTasks.length,
     ...(summary.activeTasks.some((task) => isRetrying(task, state.taskStatus.get(task.id))) && { isRetrying: true }),
+    ...(views.some((task) => lacksExternalVolume(state, task)) && { lacksExternalVolume: true }),
     ...failedUpdateOf(world, service, outcome),
     ...missingCertificatesOf(state, summary),
     tasks: views,
@@ -142,6 +147,19 @@ function outcomeWithoutOfflineNodes(
     desiredTaskCount === 0 ? "none of its nodes is online" : "every task on a connected node is healthy";
   const message = `${onlineText}; edge nodes that are offline get changes when they are back: ${[...names].sort().join(", ")}`;
   return { ...outcome, message };
+}
+
+function lacksExternalVolume(state: State, { desired, failureCause, volumes }: ProgressView["tasks"][number]): boolean {
+  if (desired !== "running" || failureCause !== "volume") return false;
+  return state.volume.values().some(({ name, external }) => external && volumes.includes(name));
+}
+
+/** A migration is meant to end, so it needs no advice. */
+function completedMessage(state: State, service: Service): string {
+  if (isRunSkipped(service)) return "completed earlier, and not run again";
+  return servicesAwaiting(state, service).length > 0
+    ? "completed"
+    : `completed; davit start ${service.name} runs it again`;
 }
 
 function isRetrying(task: Task, status: TaskStatus | undefined): boolean {
@@ -309,7 +327,13 @@ function failedAttemptOutcome(state: State, { service, version }: ServiceSummary
 function dependencyOutcome(world: World, service: Service, tasks: readonly Task[]): Outcome | undefined {
   const unmet = unmetDependency(world, service, currentVersion(world.state, service), tasks);
   if (unmet === undefined) return undefined;
-  const waiting = { state: "converging", done: false, ok: true, message: unmet.reason } as const;
+  const waiting = {
+    state: "converging",
+    done: false,
+    ok: true,
+    message: unmet.reason,
+    awaitedDependency: unmet.blocker.name,
+  } as const;
   if (service.isRollback) return waiting;
   const { done, ok } = progressView(world, unmet.blocker.id, false);
   if (unmet.isCancelled !== true && (!done || ok)) return waiting;
@@ -375,15 +399,13 @@ function convergedOutcome(
       done: true,
       ok: true,
       result: "completed",
-      message: isRunSkipped(service)
-        ? "completed earlier, and not run again"
-        : `completed; davit start ${service.name} runs it again`,
+      message: completedMessage(state, service),
     };
   return {
     state: "converged",
     done: true,
     ok: true,
-    message: desiredTaskCount === 0 ? "no task is wanted" : "every task is healthy",
+    message: desiredTaskCount === 0 ? "no task is wanted" : ALL_HEALTHY,
   };
 }
 
@@ -527,5 +549,5 @@ function waitingMessage(
     activeTasks.length > desiredTaskCount || tasks.some((task) => isStopping(task) && mayHaveContainer(world, task));
   if (updatedCount >= desiredTaskCount && hasOldTasks) return "waiting for old tasks to stop";
   const hasOutdatedTasks = activeTasks.some((task) => !isTaskUpToDate(world.state, service, version, task));
-  return `${updatedCount} of ${desiredTaskCount} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;
+  return describeCount(updatedCount, desiredTaskCount, hasOutdatedTasks ? "updated" : "healthy");
 }

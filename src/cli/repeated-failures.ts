@@ -29,17 +29,17 @@ export class RepeatedFailures {
       const isOtherServiceStarting = progress.some((other) => other !== service && this.#isStarting(other));
       const counts = this.#newTasks(service).map((task) => ({
         task,
-        count: this.#updateFailureCount(task, isOtherServiceStarting && !lacksExternalVolume(task)),
+        count: this.#updateFailureCount(task, isOtherServiceStarting && service.lacksExternalVolume !== true),
       }));
       if (service.done || service.state !== "converging") return service;
       // The first failure may be from before the user created the volume.
-      const blocked = counts.find(({ task, count }) => count > 1 && lacksExternalVolume(task));
-      if (blocked !== undefined)
+      const blocked = counts.find(({ task, count }) => count > 1 && task.failureCause === "volume");
+      if (blocked !== undefined && service.lacksExternalVolume === true)
         return {
           ...service,
           done: true,
           ok: false,
-          message: `${blocked.task.name} cannot start without its external volume`,
+          message: `${blocked.task.name} cannot start without its volume`,
         };
       const failing = counts.find(({ task, count }) => count >= MAX_IDENTICAL_FAILURES && hasAttemptFailed(task));
       if (failing === undefined || !this.#failFast || service.isRetrying === true) return service;
@@ -76,8 +76,4 @@ export class RepeatedFailures {
       (task.node !== undefined || task.reason === "");
     return !done && tasks.some(isStartingTask);
   }
-}
-
-function lacksExternalVolume({ state, reason }: TaskView): boolean {
-  return state === "rejected" && /^external volume \S+ is not on /.test(reason);
 }

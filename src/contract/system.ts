@@ -120,6 +120,12 @@ export const progressSchema = z
     result: optional(z.enum(["stopped", "completed", "cancelled"])),
     /** Set if the change has failed only because of this service, which it depends on. */
     failedDependency: optional(text),
+    /** The dependency that the service waits for. */
+    awaitedDependency: optional(text),
+    /** Set for a job. Its counts are those of completed tasks. */
+    isJob: optional(z.boolean()),
+    /** Set while a task that mounts an external volume cannot get its volumes. */
+    lacksExternalVolume: optional(z.boolean()),
     /** Set while a service that others wait for has failed, and has attempts left. */
     isRetrying: optional(z.boolean()),
     /**

@@ -118,7 +118,10 @@ test("a failure that heals takes one line, without the task's output", async () 
 test("a missing external volume ends even a wait with --timeout, unless the next attempt finds it", async () => {
   const reason = "external volume data is not on n1: create it";
   const steps = [1, 2].map((attempt) => [
-    serviceWith("web", { state: "rejected", attempt, reason }),
+    {
+      ...serviceWith("web", { state: "rejected", attempt, reason, failureCause: "volume" }),
+      lacksExternalVolume: true,
+    },
     serviceWith("db", {}),
   ]);
   expect((await waitThrough(steps, { timeout: 300_000 })).error).toMatchObject({

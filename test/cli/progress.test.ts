@@ -17,7 +17,10 @@ function start(isTerminal: boolean) {
 
 test("a pipe gets a reason once the service is late, and none for a service that only waits for it", () => {
   const { cli, printer } = start(false);
-  const web = progressView("web", { message: "waiting for its dependency db: none of its tasks is healthy yet" });
+  const web = progressView("web", {
+    awaitedDependency: "db",
+    message: "waiting for its dependency db: none of its tasks is healthy yet",
+  });
   printer.show([waitingWith("downloading the image: 1 MiB"), web]);
   cli.elapse(9_000);
   expect(cli.stderr).toBe("");
@@ -59,7 +62,7 @@ test("a failed service's line gives the reason unless the command's error does",
 
 test.each([
   ["removed", { state: "removed", message: "removed", tasks: [] }],
-  ["run 1 succeeded", { message: "run 1 succeeded" }],
+  ["run 1 succeeded", { isJob: true, message: "run 1 succeeded" }],
   ["completed", { state: "watching", healthy: 0, tasks: [taskView("web.1", { state: "complete" })] }],
   ["2 of 2 healthy", { tasks: [taskView("web.1", { unseenSince: "2026-01-01T00:00:00.000Z" })] }],
 ] as const)("the status '%s' claims no healthy task where none runs", (status, changes) => {
@@ -68,4 +71,15 @@ test.each([
 
 test("a late service names the task that it waits for, even if the coordinator gives no reason", () => {
   expect(waitReasonOf(progressView("web"))).toBe("web.2 on n1: starting");
+});
+
+test("a service is not called blocked before its dependency has failed", () => {
+  const { cli, printer } = start(false);
+  const blocked = (name: string, failedDependency: string) =>
+    progressView(name, { done: true, ok: false, failedDependency });
+  const others = [blocked("web", "db"), blocked("proxy", "web"), progressView("cache")];
+  printer.show([progressView("db", { state: "unplaceable", ok: false }), ...others]);
+  expect(cli.stderr).toBe("");
+  printer.show([progressView("db", { done: true, ok: false }), ...others]);
+  expect(cli.stderr).toMatch(/blocked by db.*blocked by web/s);
 });

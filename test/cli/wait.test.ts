@@ -135,7 +135,7 @@ describe("waiting for a change", () => {
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { template: { resources } })]));
     backend.run(1_000);
     const done = cli.run("service", "scale", "shop_web=3");
-    await until(() => cli.stderr.includes("waiting for a node"));
+    await until(() => cli.hasProgress);
     const ticking = setInterval(() => backend.run(1_000), 5);
     expect(await done).toBe(6);
     clearInterval(ticking);

@@ -40,7 +40,9 @@ export class LiveLines {
     const maxLines = Math.max(1, rows - 1);
     const lines = this.#lines.slice(0, this.#lines.length > maxLines ? maxLines - 1 : maxLines);
     if (lines.length < this.#lines.length) lines.push(`… and ${this.#lines.length - lines.length} more lines`);
-    const eraseSequence = this.#drawnLineCount === 0 ? "" : `\u001b[${this.#drawnLineCount}A\u001b[0J`;
+    // The echo of Ctrl-C moves the cursor. And tmux copies the screen to its history if it is erased from the top left
+    // corner, so a space comes first.
+    const eraseSequence = this.#drawnLineCount === 0 ? "" : `\r\u001b[${this.#drawnLineCount}A \u001b[0J\r`;
     this.#drawnLineCount = lines.length;
     const visibleLines = lines.map((line) => `${truncate(sanitizeKeepingColors(line, true), columns - 1)}\n`);
     const text = `${eraseSequence}${sanitizeKeepingColors(permanentText, true)}${visibleLines.join("")}`;

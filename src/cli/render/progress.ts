@@ -6,7 +6,7 @@ import { type CliContext, printInfo } from "../context.ts";
 import { createColorizer } from "./color.ts";
 import { FailedOutput } from "./failed-output.ts";
 import { LiveLines } from "./live.ts";
-import { advance, lineOf, type ServiceTimeline, waitsForOneOf } from "./service-timeline.ts";
+import { advance, lineOf, type ServiceTimeline, waitsForOneOf, withoutEarlyFailure } from "./service-timeline.ts";
 import { pipedLine, type StatusLine, terminalLines } from "./status-lines.ts";
 
 /** A service is late if it has not advanced for this long. A terminal can take a reason back, and a pipe cannot. */
@@ -33,7 +33,7 @@ export class ProgressPrinter {
 
   show(progress: readonly ProgressView[]): void {
     this.failedOutput.collect(progress);
-    this.#advance(progress);
+    this.#advance(progress.map((view) => withoutEarlyFailure(view, progress)));
     this.#refresh();
   }
 

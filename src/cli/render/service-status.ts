@@ -1,15 +1,13 @@
-// Decides what a waiting command says about a service: a short status, why it waits, and what has failed. It reads only
-// fields that older coordinators send too. Pure.
+// Decides what a waiting command says about a service: a short status, why it waits, and what has failed.
+// With an older coordinator, it says a little more. Pure.
 
 import type { ProgressView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { formatTaskState, hasAttemptFailed } from "./tasks.ts";
+import { routineMessages } from "../../core/model/routine-progress.ts";
 
 /** More names would not fit on the service's line. */
 const MAX_NAMED_NODES = 3;
-/** The parts of a coordinator's message that the status covers, or that are true of every update. */
-const ROUTINE_MESSAGE =
-  /^(every task is healthy|\d+ of \d+ tasks are (healthy|updated)|monitoring for 5 s|completed|stopped|removed|)$/;
 const STATE_LABELS: Readonly<Partial<Record<ProgressView["state"], string>>> = {
   unplaceable: "waiting for a node",
   rolling_back: "rolling back",
@@ -26,9 +24,9 @@ export function statusOf(service: ProgressView): string {
   const label = result ?? STATE_LABELS[state];
   if (label !== undefined) return label;
   if (done && !ok) return failedStatusOf(service);
-  const dependency = awaitedDependencyOf(service);
+  const dependency = service.awaitedDependency;
   if (dependency !== undefined) return `waiting for ${dependency}`;
-  if (desired === 0 || tasks.some(({ run }) => run !== undefined) || /^run \d/.test(message))
+  if (desired === 0 || tasks.some(({ run }) => run !== undefined) || service.isJob === true)
     return message.split(/[:;] /)[0] ?? "";
   if (done) return hasCompleted(service) ? "completed" : `${healthy} of ${desired} healthy${describeNodes(tasks)}`;
   if (state === "watching") return `${healthy} of ${desired} healthy, monitoring`;
@@ -52,16 +50,12 @@ function describeNodes(tasks: readonly TaskView[]): string {
   return ` on ${names.length > MAX_NAMED_NODES ? `${names.length} nodes` : names.join(", ")}`;
 }
 
-export function awaitedDependencyOf({ message }: ProgressView): string | undefined {
-  return /^waiting for its dependency (\S+):/.exec(message)?.[1];
-}
-
 /** Returns what the coordinator's message adds to the status. Often empty. */
 export function noteOf(service: ProgressView): string {
-  const status = statusOf(service);
+  const covered = [statusOf(service), ...routineMessages(service.updated, service.desired)];
   return service.message
     .split("; ")
-    .filter((part) => !ROUTINE_MESSAGE.test(part) && part !== status)
+    .filter((part) => !covered.includes(part))
     .join("; ");
 }
 
@@ -88,8 +82,7 @@ export function failureOf(service: ProgressView): Failure | undefined {
     (task) => task.desired === "running" && task.reason !== "" && (hasAttemptFailed(task) || task.healthy === false),
   );
   const task = failed.find(({ isOutdated }) => isOutdated !== true) ?? failed[0];
-  if (task !== undefined) return { reason: task.reason, text: describeTask(task, task.reason) };
-  return service.state === "unplaceable" ? { reason: service.message, text: service.message } : undefined;
+  return task && { reason: task.reason, text: describeTask(task, task.reason) };
 }
 
 function describeTask({ name, node, isOutdated }: TaskView, text: string): string {

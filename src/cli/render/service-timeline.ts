@@ -2,7 +2,7 @@
 // its line, which gives a reason only if the service is late or failing. Pure.
 
 import type { ProgressView } from "../../contract/system.ts";
-import { awaitedDependencyOf, type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
+import { type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
 import type { StatusLine } from "./status-lines.ts";
 
 /** Times count from the start of the wait. */
@@ -27,10 +27,24 @@ export function advance(before: ServiceTimeline | undefined, view: ProgressView,
   };
 }
 
+/** A dependency that is between two steps can look failed for a moment. Its own result decides. */
+export function withoutEarlyFailure(view: ProgressView, all: readonly ProgressView[]): ProgressView {
+  const dependency = all.find(({ service }) => service === view.failedDependency);
+  // Leaving out the service itself ends the search even if dependencies form a cycle.
+  if (
+    dependency === undefined ||
+    withoutEarlyFailure(
+      dependency,
+      all.filter((other) => other !== view),
+    ).done
+  )
+    return view;
+  return { ...view, done: false, ok: true, awaitedDependency: dependency.service };
+}
+
 /** Whether the service only waits for another one of these, whose own line then gives the reason. */
 export function waitsForOneOf({ view }: ServiceTimeline, others: readonly ServiceTimeline[]): boolean {
-  const dependency = awaitedDependencyOf(view);
-  return others.some((other) => other.view.service === dependency && !other.view.done);
+  return others.some((other) => other.view.service === view.awaitedDependency && !other.view.done);
 }
 
 export function lineOf({ view, advancedAtMs, wasAwaited, failure }: ServiceTimeline, isLate: boolean): StatusLine {
@@ -39,6 +53,6 @@ export function lineOf({ view, advancedAtMs, wasAwaited, failure }: ServiceTimel
   const tookMs = wasAwaited ? advancedAtMs : undefined;
   if (!view.ok) return { ...line, tone: "bad", detail: noteOf(view), tookMs };
   // The command prints the message of a trial or a switch with the next steps.
-  const needsNoNote = ["trial", "switched"].includes(view.state) || (wasAwaited && /^completed;/.test(view.message));
+  const needsNoNote = ["trial", "switched"].includes(view.state);
   return { ...line, tone: view.state === "trial" ? "busy" : "good", detail: needsNoNote ? "" : noteOf(view), tookMs };
 }

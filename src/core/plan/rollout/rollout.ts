@@ -20,6 +20,7 @@ import {
 import { requiredPortsField } from "../required-ports.ts";
 import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
+import { ALL_HEALTHY, describeMonitoring } from "../../model/routine-progress.ts";
 
 const REACHED_LATE = "the update reached edge nodes after they came back";
 
@@ -232,10 +233,10 @@ function completeOrStartMonitoring(
     return;
   }
   if (policy.monitorMs === 0 || version.stable) {
-    complete(builder, snapshot, rollout, "completed", "every task is healthy");
+    complete(builder, snapshot, rollout, "completed", ALL_HEALTHY);
     return;
   }
-  const monitorText = `every task is healthy; monitoring for ${policy.monitorMs / 1_000} s`;
+  const monitorText = `${ALL_HEALTHY}; ${describeMonitoring(policy.monitorMs)}`;
   const isAnyOffline = offlineNodesWithOldTasks(builder.view, snapshot.tasks).length > 0;
   const message = isAnyOffline ? withOutdatedEdgeNodes(builder.view, snapshot.tasks, monitorText) : monitorText;
   builder.view.planAgainAt(nowMs + policy.monitorMs);
