@@ -8,7 +8,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { completeCertificateNames, singleRefArgument } from "./refs.ts";
-import { truncate, renderTable } from "./render/table.ts";
+import { renderTable, tableWidth, truncatedInPipe } from "./render/table.ts";
 
 /** davit certificate ls. A certificate's `trouble` is the last error in obtaining or renewing it. */
 const certificateLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -26,15 +26,18 @@ const certificateLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       certificate.state,
       certificate.notAfter?.slice(0, 10) ?? "-",
       certificate.renewsAt?.slice(0, 10) ?? "-",
-      truncate(certificate.issuer ?? "-", 40),
-      truncate(
+      truncatedInPipe(certificate.issuer ?? "-", 40),
+      truncatedInPipe(
         certificate.trouble === undefined
           ? ""
           : `${certificate.trouble}; next attempt: ${certificate.nextTryAt ?? "soon"}`,
         160,
       ),
     ]);
-    printResult(this, renderTable(["NAME", "SOURCE", "STATE", "EXPIRES", "RENEWS", "ISSUER", "ERROR"], rows));
+    printResult(
+      this,
+      renderTable(["NAME", "SOURCE", "STATE", "EXPIRES", "RENEWS", "ISSUER", "ERROR"], rows, tableWidth(this)),
+    );
   },
 });
 

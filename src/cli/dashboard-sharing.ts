@@ -13,7 +13,7 @@ import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "./flags.ts";
 import { waitForOperation } from "./poll.ts";
 import { singleRefArgument } from "./refs.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 import { describeRole, parseLifetimeSeconds, warnOfUnconfinedDeployer } from "./token.ts";
 
 const STATUS_COMMAND = "davit dashboard status";
@@ -106,7 +106,7 @@ const dashboardStatus = buildCommand<{ readonly json: boolean }, [], CliContext>
     const error = view.certificateError === undefined ? "" : ` (${view.certificateError})`;
     const rows = view.nodes.map(({ name, state, reason = "" }) => [name, state, reason]);
     printResult(this, `address: ${view.url ?? ""}\ncertificate: ${view.certificateSource ?? "none yet"}${error}\n`);
-    printResult(this, renderTable(["NODE", "STATE", "REASON"], rows));
+    printResult(this, renderTable(["NODE", "STATE", "REASON"], rows, tableWidth(this)));
   },
 });
 

@@ -7,7 +7,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { GRANT_KINDS, mayControlNode, renderGrants } from "../core/model/grants.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { variadicRefArgument, completeStackNames } from "./refs.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 
 const ARGUMENTS = variadicRefArgument(
   "STACK GRANT",
@@ -65,7 +65,7 @@ const grantLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (json) return printJson(this, views);
     const rows = views.flatMap(({ stack, grants }) => grants.map((grant) => [stack, grant]));
     const empty = "there are no grants; an admin adds one with davit grant add STACK GRANT";
-    printResult(this, rows.length === 0 ? empty : renderTable(["STACK", "GRANT"], rows));
+    printResult(this, rows.length === 0 ? empty : renderTable(["STACK", "GRANT"], rows, tableWidth(this)));
     warnOfMissingGrants(this, views);
   },
 });

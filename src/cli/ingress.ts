@@ -9,7 +9,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, prin
 import { booleanFlag } from "./flags.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeServiceNames, optionalRefArgument } from "./refs.ts";
-import { truncate, renderTable } from "./render/table.ts";
+import { renderTable, tableWidth, truncatedInPipe } from "./render/table.ts";
 import { formatBytes } from "../core/model/format-bytes.ts";
 import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "./logs/flags.ts";
 import { printLogs } from "./logs/print.ts";
@@ -29,9 +29,12 @@ const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       route.tls,
       route.certificate ?? "-",
       route.maintenance ? "maintenance" : route.options.join(", ") || "-",
-      truncate(route.problem ?? route.trouble ?? "", 120),
+      truncatedInPipe(route.problem ?? route.trouble ?? "", 120),
     ]);
-    printResult(this, renderTable(["ROUTE", "SERVICE", "TLS", "CERTIFICATE", "OPTIONS", "ERROR"], rows));
+    printResult(
+      this,
+      renderTable(["ROUTE", "SERVICE", "TLS", "CERTIFICATE", "OPTIONS", "ERROR"], rows, tableWidth(this)),
+    );
   },
 });
 
@@ -84,7 +87,14 @@ TIME      time until the first byte of the response, and until its end: mean of 
           ])
         : [[serviceStats.service, ...statsCells(serviceStats.total)]],
     );
-    printResult(this, renderTable(nodes ? ["SERVICE", "NODE", ...STATS_COLUMNS] : ["SERVICE", ...STATS_COLUMNS], rows));
+    printResult(
+      this,
+      renderTable(
+        nodes ? ["SERVICE", "NODE", ...STATS_COLUMNS] : ["SERVICE", ...STATS_COLUMNS],
+        rows,
+        tableWidth(this),
+      ),
+    );
   },
 });
 

@@ -12,7 +12,7 @@ import { booleanFlag, parsedFlag } from "./flags.ts";
 import { waitForOperation } from "./poll.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeJobNames } from "./refs.ts";
-import { truncate, renderTable } from "./render/table.ts";
+import { renderTable, tableWidth, truncatedInPipe } from "./render/table.ts";
 import { formatAge, formatDuration } from "../client/units.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "./logs/flags.ts";
 import { printLogs } from "./logs/print.ts";
@@ -42,11 +42,11 @@ const jobLs = buildCommand<LsFlags, [], CliContext>({
         "jobs",
         "there are no jobs yet. A service with x-davit.schedule, x-davit.after or x-davit.job is a job",
       );
-    printResult(this, graph ? renderGraph(jobs) : renderJobs(jobs, this.nowMs()));
+    printResult(this, graph ? renderGraph(jobs) : renderJobs(jobs, this.nowMs(), tableWidth(this)));
   },
 });
 
-export function renderJobs(jobs: readonly JobView[], nowMs: number): string {
+export function renderJobs(jobs: readonly JobView[], nowMs: number, width?: number): string {
   const rows = jobs.map((job) => {
     const { lastRun } = job;
     return [
@@ -55,10 +55,10 @@ export function renderJobs(jobs: readonly JobView[], nowMs: number): string {
       describeState(job),
       job.suspended || job.nextRunAt === undefined ? "" : job.nextRunAt.replace(/:\d\d\.\d{3}Z$/, "Z"),
       lastRun === undefined ? "" : `${lastRun.number} ${lastRun.state} ${formatAge(lastRun.createdAt, nowMs)} ago`,
-      truncate(lastRun?.message ?? "", 80),
+      truncatedInPipe(lastRun?.message ?? "", 80),
     ];
   });
-  return renderTable(["NAME", "RUNS", "NOW", "NEXT", "LAST RUN", "MESSAGE"], rows);
+  return renderTable(["NAME", "RUNS", "NOW", "NEXT", "LAST RUN", "MESSAGE"], rows, width);
 }
 
 function describeState({ stopped, suspended, active }: JobView): string {
@@ -131,7 +131,7 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
         this,
         `${job.name} has not run yet${job.nextRunAt === undefined ? "" : `; it runs next at ${job.nextRunAt}`}`,
       );
-    printResult(this, renderRuns(job.runs, this.nowMs()));
+    printResult(this, renderRuns(job.runs, this.nowMs(), tableWidth(this)));
   },
 });
 
@@ -139,7 +139,7 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
  * Renders the table of runs. `wanted` is the number of tasks that must complete. `missed` counts the earlier scheduled
  * times that passed without a run. If `missed` is 3, the CAUSE column shows "scheduled (3 missed)".
  */
-export function renderRuns(runs: readonly RunView[], nowMs: number): string {
+export function renderRuns(runs: readonly RunView[], nowMs: number, width?: number): string {
   const rows = runs.map((run) => [
     String(run.number),
     run.state,
@@ -150,9 +150,9 @@ export function renderRuns(runs: readonly RunView[], nowMs: number): string {
     `${formatAge(run.createdAt, nowMs)} ago`,
     formatDuration((run.endedAt === undefined ? nowMs : Date.parse(run.endedAt)) - Date.parse(run.createdAt)),
     `v${run.version}`,
-    truncate(run.message, 100),
+    truncatedInPipe(run.message, 100),
   ]);
-  return renderTable(["RUN", "STATE", "CAUSE", "DONE", "BEGAN", "TOOK", "VERSION", "MESSAGE"], rows);
+  return renderTable(["RUN", "STATE", "CAUSE", "DONE", "BEGAN", "TOOK", "VERSION", "MESSAGE"], rows, width);
 }
 
 function formatMissedCount(missed: number): string {

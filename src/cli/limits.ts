@@ -7,7 +7,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { formatAmount, LIMIT_NAMES, type LimitName, LIMITS } from "../core/model/limits.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "./context.ts";
 import { stringFlag } from "./flags.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 
 /** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */
 const MIN_BYTES = 1024;
@@ -48,7 +48,7 @@ export const limits = buildCommand<Flags, [], CliContext>({
       ? client("GET /v1/limits", query)
       : client("PATCH /v1/limits", { ...query, body: Object.fromEntries(changes) }));
     if (json) printJson(this, view);
-    else printResult(this, renderLimits(view));
+    else printResult(this, renderLimits(view, tableWidth(this)));
   },
 });
 
@@ -69,7 +69,7 @@ function parseLimit(name: LimitName, text: string): NewLimit {
   throw new DavitError("invalid_input", `'${text}' is not a size of 1KB or more: write 64MB or 100GB, or default`);
 }
 
-function renderLimits(view: LimitsView): string {
+function renderLimits(view: LimitsView, width?: number): string {
   const rows = view.limits.map(({ name, limit, used, usedBy = "-" }) => [
     name,
     formatAmount(name, limit),
@@ -79,5 +79,5 @@ function renderLimits(view: LimitsView): string {
   const settings = view.settings.map(
     ({ stack = "all stacks", name, limit }) => `set for ${stack}: ${name} ${formatAmount(name, limit)}`,
   );
-  return [renderTable(["NAME", "LIMIT", "USED", "BY"], rows), ...settings].join("\n");
+  return [renderTable(["NAME", "LIMIT", "USED", "BY"], rows, width), ...settings].join("\n");
 }

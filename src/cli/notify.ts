@@ -11,7 +11,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printR
 import { EXIT } from "./exit-codes.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { completeChannelNames, variadicRefArgument } from "./refs.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 import { formatAge } from "../client/units.ts";
 
 type JsonFlags = { readonly json: boolean };
@@ -117,7 +117,14 @@ const notifyLs = buildCommand<JsonFlags, [], CliContext>({
       String(pending),
       error ?? "-",
     ];
-    printResult(this, renderTable(["NAME", "KIND", "STATE", "LAST DELIVERY", "PENDING", "ERROR"], channels.map(toRow)));
+    printResult(
+      this,
+      renderTable(
+        ["NAME", "KIND", "STATE", "LAST DELIVERY", "PENDING", "ERROR"],
+        channels.map(toRow),
+        tableWidth(this),
+      ),
+    );
   },
 });
 

@@ -6,7 +6,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, prin
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeRegistryHosts } from "./refs.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 
 type LoginFlags = { readonly username?: string; readonly passwordStdin: boolean };
 
@@ -59,7 +59,7 @@ const registryLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (registries.length === 0)
       return printResult(this, "there are no logins yet; add one with davit registry login HOST");
     const rows = registries.map((registry) => [registry.host, registry.username]);
-    printResult(this, renderTable(["HOST", "USERNAME"], rows));
+    printResult(this, renderTable(["HOST", "USERNAME"], rows, tableWidth(this)));
   },
 });
 

@@ -5,7 +5,7 @@ import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
-import { truncate, renderTable } from "./render/table.ts";
+import { renderTable, tableWidth, truncate, truncatedInPipe } from "./render/table.ts";
 import { formatAge, shortImage } from "../client/units.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
@@ -32,12 +32,12 @@ const rolloutLs = buildCommand<LsFlags, [], CliContext>({
         "rollouts: none of its services has changed since it was first deployed",
         "there are no rollouts: no service has changed since it was first deployed",
       );
-    printResult(this, renderRollouts(rollouts, this.nowMs()));
+    printResult(this, renderRollouts(rollouts, this.nowMs(), tableWidth(this)));
   },
 });
 
 /** Renders the table of rollouts. `progress.of` is the total against which `progress.done` is counted. */
-export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number): string {
+export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number, width?: number): string {
   const rows = rollouts.map((rollout) => [
     rollout.service,
     `v${rollout.fromVersion} → v${rollout.toVersion}`,
@@ -45,9 +45,9 @@ export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number):
     rollout.state.replaceAll("_", " "),
     rollout.progress === undefined ? "" : `${rollout.progress.done}/${rollout.progress.of}`,
     `${formatAge(rollout.startedAt, nowMs)} ago`,
-    truncate(describeNextStep(rollout, nowMs), 110),
+    truncatedInPipe(describeNextStep(rollout, nowMs), 110),
   ]);
-  return renderTable(["SERVICE", "CHANGE", "STRATEGY", "STATE", "DONE", "STARTED", "MESSAGE"], rows);
+  return renderTable(["SERVICE", "CHANGE", "STRATEGY", "STATE", "DONE", "STARTED", "MESSAGE"], rows, width);
 }
 
 /**
@@ -132,11 +132,11 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
     const client = await this.client();
     const { versions } = await client("GET /v1/rollouts/{ref}", { ref });
     if (json) return printJson(this, versions);
-    printResult(this, renderHistory(versions, this.nowMs()));
+    printResult(this, renderHistory(versions, this.nowMs(), tableWidth(this)));
   },
 });
 
-export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number): string {
+export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number, width?: number): string {
   // The asterisk marks the versions that have running tasks. If there are none, it marks the current version.
   const hasRunningTasks = versions.some(({ running = 0 }) => running > 0);
   const isMarked = ({ running = 0, isCurrent }: VersionHistoryView): boolean =>
@@ -149,14 +149,15 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
     ...(hasCommits ? [describeSource(version)] : []),
     version.stable ? "stable" : "",
     outcomeOf(version),
-    truncate(describeChanges(version), 60),
+    truncatedInPipe(describeChanges(version), 60),
     version.lacks === undefined
-      ? truncate(version.outcome?.message ?? "", 100)
+      ? truncatedInPipe(version.outcome?.message ?? "", 100)
       : `cannot return: its ${version.lacks} was removed`,
   ]);
   return renderTable(
     ["VERSION", "CREATED", "BY", ...(hasCommits ? ["COMMIT"] : []), "STABLE", "RESULT", "CHANGES", "MESSAGE"],
     rows,
+    width,
   );
 }
 

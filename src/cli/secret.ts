@@ -8,7 +8,7 @@ import { readDiskFile } from "./compose-disk.ts";
 import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { variadicRefArgument, singleRefArgument, completeSecretNames } from "./refs.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
 type CreateFlags = WaitFlags & { readonly replace: boolean; readonly stack?: string };
@@ -103,7 +103,7 @@ const secretLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       updatedAt.slice(0, "2026-01-31T00:00".length).replace("T", " "),
       services.join(", ") || (isRetained === true ? "none; kept for rollbacks" : "-"),
     ]);
-    printResult(this, renderTable(["NAME", "STACK", "CHANGED", "SERVICES"], rows));
+    printResult(this, renderTable(["NAME", "STACK", "CHANGED", "SERVICES"], rows, tableWidth(this)));
   },
 });
 

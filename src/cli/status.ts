@@ -14,6 +14,7 @@ import {
 } from "./node/local-node.ts";
 import { createColorizer } from "./render/color.ts";
 import { renderControllers, renderProblems, renderVolumesWithoutBackup } from "./render/status.ts";
+import { tableWidth } from "./render/table.ts";
 
 const NO_NODES_HINT =
   "Add one with davit node add. If you expected nodes, you are connected to the wrong coordinator: check DAVIT_HOST and davit context ls, and stop any 'davit up' process that runs in addition to the installed service";
@@ -53,7 +54,8 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     if (view.problems.length === 0 && view.stack === undefined && (await client("GET /v1/nodes")).length === 0)
       printInfo(this, `warning: this cluster has no nodes. ${NO_NODES_HINT}`);
     if (!verbose) return;
-    if (view.stack === undefined) printResult(this, `\n${renderControllers(view.controllers, this.nowMs(), paint)}`);
+    if (view.stack === undefined)
+      printResult(this, `\n${renderControllers(view.controllers, this.nowMs(), paint, tableWidth(this))}`);
     else printInfo(this, "warning: a token for one stack cannot see the controllers");
   },
 });

@@ -10,7 +10,7 @@ import { matchesStack } from "../core/model/stack-name.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeTokenNames } from "./refs.ts";
-import { renderTable } from "./render/table.ts";
+import { renderTable, tableWidth } from "./render/table.ts";
 import { formatAge, shortId } from "../client/units.ts";
 
 type CreateFlags = {
@@ -119,11 +119,11 @@ const tokenLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (json) return printJson(this, tokens);
     if (tokens.length === 0)
       return printResult(this, "there are no tokens yet; create one with davit token create NAME");
-    printResult(this, renderTokens(tokens, this.nowMs()));
+    printResult(this, renderTokens(tokens, this.nowMs(), tableWidth(this)));
   },
 });
 
-export function renderTokens(tokens: readonly TokenView[], nowMs: number): string {
+export function renderTokens(tokens: readonly TokenView[], nowMs: number, width?: number): string {
   const rows = tokens.map((token) => [
     shortId(token.id),
     token.name,
@@ -131,7 +131,7 @@ export function renderTokens(tokens: readonly TokenView[], nowMs: number): strin
     token.revokedAt === undefined ? token.expiresAt : `revoked ${token.revokedAt}`,
     token.lastUsedAt === undefined ? "-" : `${formatAge(token.lastUsedAt, nowMs)} ago`,
   ]);
-  return renderTable(["ID", "NAME", "ROLE", "UNTIL", "LAST USED"], rows);
+  return renderTable(["ID", "NAME", "ROLE", "UNTIL", "LAST USED"], rows, width);
 }
 
 /** davit token revoke: invalidates a token immediately. */

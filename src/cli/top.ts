@@ -11,6 +11,7 @@ import { serviceParser } from "./project/short-names.ts";
 import { completeServiceNames } from "./refs.ts";
 import { LiveLines } from "./render/live.ts";
 import { missingNodeWarnings, USAGE_SORT_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
+import { tableWidth } from "./render/table.ts";
 
 const REFRESH_INTERVAL_MS = 2_000;
 
@@ -56,7 +57,7 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
     if (!once && this.terminal.isInteractive)
       return await showLiveUsage(this, usage, () => fetchUsage(client, onlyServiceId), layout);
     for (const line of missingNodeWarnings(usage)) printInfo(this, line);
-    printResult(this, usageLines(usage, layout).join("\n"));
+    printResult(this, usageLines(usage, layout, tableWidth(this)).join("\n"));
   },
 });
 
@@ -81,7 +82,8 @@ async function showLiveUsage(
   const liveLines = new LiveLines(terminal, "stdout");
   const linesOf = (usage: UsageView): readonly string[] => [
     ...missingNodeWarnings(usage),
-    ...usageLines(usage, layout),
+    // Live lines leave the last column free.
+    ...usageLines(usage, layout, terminal.size().columns - 1),
   ];
   const abortController = new AbortController();
   const interrupted = Promise.withResolvers<undefined>();

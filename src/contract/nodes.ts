@@ -293,6 +293,8 @@ export type JoinProgress = {
   readonly step: string;
   readonly state: "started" | "done" | "skipped" | "failed";
   readonly message: string;
+  /** The part of the result that the user must see. Empty if all of it is routine. */
+  readonly note?: string;
   readonly elapsedMs: number;
 };
 

@@ -83,3 +83,32 @@ test("a canary that waits, --detach and Ctrl-C do not claim that the stack is de
   project.write(".env", "TAG=v2");
   expect((await deploy(project, "--yes")).lastLine).toBe("shop waits for the promotion of shop_web (0.0 s)");
 });
+
+test("on a terminal, a completed migration does not count as a missing task, and piped tables keep their numbers", async () => {
+  const project = await localProject("", { "compose.yaml": NOTES });
+  await deploy(project);
+  const list = async (isTerminal: boolean) =>
+    (await project.davit("stack ls", { isTerminal })).said + (await project.davit("service ls", { isTerminal })).said;
+  expect(await list(true)).toMatch(/ 2\/2 .*shop_migrate +replicated +completed /s);
+  expect(await list(false)).toMatch(/ 2\/3 .*shop_migrate +replicated +0\/1 /s);
+});
+
+test.each([true, false])(
+  "a volume that a task cannot get ends a deployment with --timeout only if it is external (%s)",
+  async (external) => {
+    const file = `{ name: shop, services: { db: { image: db, volumes: [data:/d] } }, volumes: { data: { external: ${external} } } }`;
+    const { harness, backend } = await localProject("", { "compose.yaml": file });
+    const cli = harness({ isTerminal: true });
+    const done = cli.run("deploy", "--timeout", "1m");
+    await until(() => cli.hasProgress);
+    backend.model.planUntilIdle();
+    for (const attempt of [1, 2]) {
+      cli.stderr = "";
+      for (const { id } of backend.model.state.task.values())
+        backend.model.status(id, { state: "rejected", failureCause: "volume", reason: "no volume", attempt });
+      await until(() => cli.stderr.includes("no volume"));
+    }
+    cli.elapse(60_000);
+    expect(await done).toBe(external ? 6 : 5);
+  },
+);

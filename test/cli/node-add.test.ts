@@ -17,7 +17,7 @@ import { Harness, type HarnessOptions, renderScreen } from "./harness.ts";
 const STEPS: readonly JoinProgress[] = [
   { step: "connect", state: "done", message: "logged in as root", elapsedMs: 50 },
   { step: "engine", state: "started", message: "installing docker.io", elapsedMs: 0 },
-  { step: "engine", state: "done", message: "docker.io 20.10 is installed", elapsedMs: 31_000 },
+  { step: "engine", state: "done", message: "docker.io 20.10 is installed", note: "", elapsedMs: 31_000 },
   { step: "agent", state: "skipped", message: "the agent is current", elapsedMs: 10 },
 ];
 
@@ -73,9 +73,9 @@ function unknownHostKeyError({ knownHosts, host: target }: JoinRequest, host = t
 }
 
 describe("davit node add", () => {
-  test("`node add` joins several hosts at once and prints each step together with the name of its host", async () => {
+  test("`node add --verbose` joins several hosts at once and prints each step together with the name of its host", async () => {
     const { cli, add, requests, backend } = await createJoinFixture();
-    expect(await add("root@10.0.0.11", "web-2", "--label", "disk=ssd")).toBe(0);
+    expect(await add("root@10.0.0.11", "web-2", "--label", "disk=ssd", "--verbose")).toBe(0);
     expect(requests.map(({ user, host, port, labels }) => ({ user, host, port, labels }))).toEqual([
       { user: "root", host: "10.0.0.11", port: 22, labels: { disk: "ssd" } },
       { user: "admin", host: "web-2", port: 2222, labels: { disk: "ssd" } },
@@ -92,6 +92,23 @@ describe("davit node add", () => {
     expect(backend.model.state.node.size).toBe(2);
   });
 
+  test.each([true, false])("`node add` leaves one line for each host (terminal: %s)", async (isTerminal) => {
+    const { cli, add } = await createJoinFixture({ isTerminal });
+    expect(await add("root@n1", "root@n2")).toBe(0);
+    expect(cli.screen.includes("  … root@n1  installing docker.io\n")).toBe(isTerminal);
+    expect(renderScreen(cli.screen)).toMatch(/^n1 .* is ready\nn2 .* is ready\n$/);
+  });
+
+  test.each([
+    [{ step: "preflight", message: "it can join. Warning: port 80", note: "Warning: port 80" }, "Warning: port 80"],
+    [{ step: "preflight", message: "an older coordinator's warning" }, "an older coordinator's warning"],
+    [{ step: "firewall", message: "opened in ufw" }, "opened in ufw"],
+  ])("without --verbose, a join still shows what is not routine in %j", (result, shown) => {
+    const cli = new Harness();
+    new JoinProgressPrinter(cli.context(), false).printStep("n1", { ...result, state: "done", elapsedMs: 0 });
+    expect(cli.stderr).toBe(`n1  ${result.step}: ${shown}\n`);
+  });
+
   test("`node add` does not call a node ready that has joined without a working network", async () => {
     const { cli, add, backend } = await createJoinFixture();
     const joinNode = backend.joinNode.bind(backend);
@@ -104,9 +121,9 @@ describe("davit node add", () => {
     expect(cli.stdout).toMatch(/^n1 .* has joined, but its network does not work yet\n$/);
   });
 
-  test("`node add` on a terminal keeps the lines of finished steps and erases those of running steps", async () => {
+  test("`node add --verbose` on a terminal keeps the lines of finished steps and erases those of running steps", async () => {
     const { cli, add } = await createJoinFixture({ isTerminal: true });
-    expect(await add("root@n1", "--name", "first")).toBe(0);
+    expect(await add("root@n1", "--name", "first", "--verbose")).toBe(0);
     expect(cli.screen).toContain("root@n1  engine: installing docker.io …");
     expect(renderScreen(cli.screen)).toBe(
       [

@@ -53,6 +53,35 @@ describe("tables", () => {
     );
   });
 
+  test("on a terminal, a table leaves out empty columns, and dispensable ones only if it is too wide", () => {
+    const render = (width: number) =>
+      renderTable(["ID", "NAME", "PORTS", "IMAGE"], [["abcdef", "web", "-", "web:version-1"]], width, ["ID"]);
+    expect(render(27)).toBe("ID      NAME  IMAGE\nabcdef  web   web:version-1");
+    expect(render(26)).toBe("NAME  IMAGE\nweb   web:version-1");
+    expect(render(11)).toBe("NAME\nweb\n    image:\n    web:version-1");
+  });
+
+  test("on a terminal, a long reason stands whole below its row, and tasks of one name keep their IDs", () => {
+    const reason = `${"port 80 is taken ".repeat(28)}end`;
+    const image = "registry.example.org/a-team/an-application:v1";
+    const text = renderTasks(
+      [taskView("shop_web.1", { reason, image }), taskView("shop_web.1")],
+      NOW_MS,
+      undefined,
+      80,
+    );
+    expect(text).not.toMatch(/.{81}/);
+    expect(text.replaceAll("\n    ", " ")).toContain(
+      `shop_web1xxx  shop_web.1  n1    running (healthy)  60 s image: ${image} ${reason}\n`,
+    );
+  });
+
+  test("a message below a row is not broken inside a quoted command", () => {
+    expect(renderTable(["NAME", "REASON"], [["db", "please run `docker volume create x`."]], 30)).toBe(
+      "NAME\ndb\n    please run\n    `docker volume create x`.",
+    );
+  });
+
   test("the node table shows state, load and labels", () => {
     const nodes = [
       nodeView("n1", {

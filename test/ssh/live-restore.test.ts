@@ -45,7 +45,8 @@ async function enable({
   mkdirSync(join(folder, "etc"));
   if (isLink === true) symlinkSync("../linked", path);
   if (settings !== undefined) writeFileSync(path, settings);
-  const { message } = await ensureLiveRestore(shell, { value: undefined, message: "installed" }, path);
+  const { message, note } = await ensureLiveRestore(shell, { value: undefined, message: "installed" }, path);
+  expect(note === undefined ? "installed" : `installed; ${note}`, "a remark needs no --verbose").toBe(message);
   expect(readdirSync(join(folder, "etc")).filter((name) => name !== "daemon.json")).toEqual([]);
   return { message, settings: existsSync(path) ? readFileSync(path, "utf8") : undefined };
 }

@@ -6,7 +6,7 @@ import { connectTo, needsToken, parseHosts } from "../connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { variadicRefArgument, singleRefArgument } from "../refs.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { describeCluster, findContext, isSameCluster } from "./choose-cluster.ts";
 import { DEFAULT_CONTEXT, readContexts, type SavedContext, writeContexts } from "./saved-contexts.ts";
 
@@ -154,7 +154,7 @@ const contextLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       host || "the coordinator on this machine",
       hasToken ? "saved" : "",
     ]);
-    printResult(this, renderTable(["  NAME", "ADDRESS", "TOKEN"], rows));
+    printResult(this, renderTable(["  NAME", "ADDRESS", "TOKEN"], rows, tableWidth(this)));
     warnIfEnvOverridesContext(this);
   },
 });

@@ -8,7 +8,7 @@ import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFI
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../logs/print.ts";
 import { identifyProject } from "../project/identity.ts";
@@ -194,7 +194,7 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
       service.name,
       job?.name ?? "",
     ]);
-    printResult(this, renderTable(["NAME", "HEALTHY", "VERSION", "ADDRESS", "SERVICE", "JOB"], rows));
+    printResult(this, renderTable(["NAME", "HEALTHY", "VERSION", "ADDRESS", "SERVICE", "JOB"], rows, tableWidth(this)));
   },
 });
 

@@ -8,7 +8,7 @@ import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, prin
 import { EXIT } from "../exit-codes.ts";
 import { stringFlag } from "../flags.ts";
 import { completeImageNames, variadicRefArgument, singleRefArgument } from "../refs.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
 import type { PushOptions } from "./push.ts";
@@ -59,7 +59,10 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
       image.services.join(", "),
       stateOf(image),
     ]);
-    printResult(this, renderTable(["IMAGE", "STACK", "PLATFORM", "SIZE", "PUSHED", "SERVICES", "STATE"], rows));
+    printResult(
+      this,
+      renderTable(["IMAGE", "STACK", "PLATFORM", "SIZE", "PUSHED", "SERVICES", "STATE"], rows, tableWidth(this)),
+    );
   },
 });
 
@@ -114,7 +117,7 @@ const outdated = buildCommand<{ readonly stack?: string; readonly json: boolean 
       return printResult(this, "no image could be checked");
     if (rows.length === 0)
       return printResult(this, `no newer image was found; services checked: ${checks.length - failedChecks.length}`);
-    printResult(this, renderTable(["SERVICE", "IMAGE", "RUNNING", "LATEST"], rows));
+    printResult(this, renderTable(["SERVICE", "IMAGE", "RUNNING", "LATEST"], rows, tableWidth(this)));
     printInfo(this, "to update them, run davit deploy --pull in the folder of their stack");
   },
 });

@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
-import { SSH_FLAGS } from "../node/add.ts";
+import { SSH_FLAGS, VERBOSE_FLAG } from "../node/add.ts";
 import { variadicRefArgument } from "../refs.ts";
 import { CLUSTER_OPTION_FLAGS } from "../system/install.ts";
 import type { InitFlags } from "./run.ts";
@@ -23,6 +23,7 @@ export const init = buildCommand<InitFlags, string[], CliContext>({
       noStandby: booleanFlag("add no standby coordinator"),
       dryRun: booleanFlag("check the hosts and show the plan, but change nothing"),
       yes: booleanFlag("do not ask; new host keys also need --accept-host-key"),
+      verbose: VERBOSE_FLAG,
       ...SSH_FLAGS,
       ...CLUSTER_OPTION_FLAGS,
     },

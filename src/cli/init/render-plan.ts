@@ -4,7 +4,7 @@ import { formatAddress } from "../../ssh/target.ts";
 import { renderTable } from "../render/table.ts";
 import { type Host, newKeysOf, nodeNameOf, nodeOf, type Plan } from "./plan.ts";
 
-export function renderPlan(plan: Plan): string {
+export function renderPlan(plan: Plan, width?: number): string {
   const { hosts, cluster, primary, joining, newStandby, addresses } = plan;
   const rows = hosts.map((host) => {
     const name = nodeNameOf(host, cluster);
@@ -24,7 +24,10 @@ export function renderPlan(plan: Plan): string {
       steps.filter((step) => step !== false).join(", ") || "nothing",
     ];
   });
-  const lines = [renderTable(["HOST", "CLUSTER ADDRESS", "NAME", "ROLE", "TO DO"], rows), ""];
+  const dispensable = hosts.every((host) => host.target.split("@").at(-1) === addressOf(host, plan))
+    ? ["CLUSTER ADDRESS"]
+    : [];
+  const lines = [renderTable(["HOST", "CLUSTER ADDRESS", "NAME", "ROLE", "TO DO"], rows, width, dispensable), ""];
   const keys = newKeysOf(plan);
   if (keys.length > 0)
     lines.push(
@@ -33,6 +36,7 @@ export function renderPlan(plan: Plan): string {
       renderTable(
         ["HOST", "KEY TYPE", "FINGERPRINT"],
         keys.map(({ host, type, fingerprint }) => [host, type, fingerprint]),
+        width,
       ),
       "",
     );

@@ -42,6 +42,7 @@ import { renderPlan } from "./render-plan.ts";
 import { udpPortOf } from "../../ssh/bootstrap/network-plan.ts";
 import { sanitize } from "../render/sanitize.ts";
 import { ingressChoiceOf } from "../../core/model/ingress-label.ts";
+import { tableWidth } from "../render/table.ts";
 
 export type InitFlags = SshFlags &
   Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {
@@ -49,6 +50,7 @@ export type InitFlags = SshFlags &
     readonly noStandby: boolean;
     readonly dryRun: boolean;
     readonly yes: boolean;
+    readonly verbose: boolean;
   };
 
 export async function initCluster(context: CliContext, flags: InitFlags, targets: readonly string[]): Promise<void> {
@@ -56,7 +58,10 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
   const options = checkFlags(context, flags);
   const { plan, warnings } = await checkHosts(context, flags, targets, options);
   const name = chooseContextName(env, plan, flags.name);
-  printResult(context, `${renderPlan(plan)}\nThis machine knows the cluster as the context ${name}.`);
+  printResult(
+    context,
+    `${renderPlan(plan, tableWidth(context))}\nThis machine knows the cluster as the context ${name}.`,
+  );
   for (const line of warnings.flatMap((warning) => warning.split("\n"))) printInfo(context, sanitize(line));
   if (flags.dryRun) return;
   await confirm(context, flags, plan);
@@ -64,7 +69,7 @@ export async function initCluster(context: CliContext, flags: InitFlags, targets
   const { hosts, primary, newStandby } = plan;
   const sshFiles = sshFilesOf(context, flags);
   saveHostKeys(newKeysOf(plan));
-  if (plan.cluster === undefined) await installCoordinator(context, primary, options);
+  if (plan.cluster === undefined) await installCoordinator(context, primary, options, flags.verbose);
   saveContext(env, name, [primary, ...hosts.filter(({ hasCoordinator }) => hasCoordinator)], sshFiles);
   const client = connectTo(addressesOf({ host: primary.url, sshFiles }, env), env);
   const cluster = new ClusterSelection({ contextName: name }, env);

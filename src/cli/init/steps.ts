@@ -11,7 +11,7 @@ import { compressBinary, type CompressibleBinary, hashOfFile } from "../../ssh/b
 import { createStepRunner } from "../../ssh/bootstrap/steps.ts";
 import { AGENT_BINARY } from "../../ssh/paths.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { detailsOf, joinHosts, type SshFlags } from "../node/add.ts";
+import { detailsOf, describeJoinedNodes, joinHosts, type SshFlags } from "../node/add.ts";
 import { checkPair, findingOf } from "../node/check.ts";
 import { JoinProgressPrinter } from "../node/join-progress.ts";
 import { hasAddress } from "../node/replace.ts";
@@ -40,10 +40,14 @@ export async function installCoordinator(
   context: CliContext,
   { target, shell, facts }: OpenHost,
   options: UpFlags,
+  verbose: boolean,
 ): Promise<void> {
   const { nowMs } = context;
-  const printer = new JoinProgressPrinter(context);
-  const steps = createStepRunner((progress) => printer.printStep(target, progress, progress.state === "failed"), nowMs);
+  const printer = new JoinProgressPrinter(context, verbose);
+  const steps = createStepRunner(
+    (progress) => (progress.state === "failed" ? printer.endHost(target) : printer.printStep(target, progress)),
+    nowMs,
+  );
   await steps.run("upload", "upload davit", async (reportProgress) => {
     const binary = await binaryFor(context, architectureOfHost(facts));
     return await ensureBinary(shell, facts.davitInstallation.binarySha256, binary, { reportProgress, nowMs });
@@ -57,6 +61,7 @@ export async function installCoordinator(
       hint: "solve the problem on that host, then run the same command again",
     });
   });
+  printer.endHost(target);
 }
 
 /** Corrects the nodes whose hosts have got another address or SSH port. */
@@ -70,7 +75,11 @@ export async function changeAddresses(context: CliContext, { hosts, cluster, add
   }
 }
 
-export async function joinNodes(context: CliContext, plan: Plan<OpenHost>, flags: SshFlags): Promise<void> {
+export async function joinNodes(
+  context: CliContext,
+  plan: Plan<OpenHost>,
+  flags: SshFlags & { readonly verbose: boolean },
+): Promise<void> {
   const { primary, hosts, joining, addresses } = plan;
   const client = await context.client();
   await waitForOperation(context, {
@@ -84,7 +93,7 @@ export async function joinNodes(context: CliContext, plan: Plan<OpenHost>, flags
   });
   if (joining.length === 0 || isDetached(context)) return;
   await uploadOtherArchitecture(context, plan);
-  const { identity, sshConfig } = flags;
+  const { identity, sshConfig, verbose } = flags;
   const joinFlags = {
     ...(identity !== undefined && { identity }),
     ...(sshConfig !== undefined && { sshConfig }),
@@ -92,8 +101,9 @@ export async function joinNodes(context: CliContext, plan: Plan<OpenHost>, flags
     edge: false,
     takeOver: false,
     yes: false,
+    verbose,
   };
-  const { failures } = await joinHosts(
+  const results = await joinHosts(
     context,
     joinFlags,
     new Map(
@@ -103,6 +113,8 @@ export async function joinNodes(context: CliContext, plan: Plan<OpenHost>, flags
       }),
     ),
   );
+  for (const line of describeJoinedNodes(results)) printInfo(context, line);
+  const { failures } = results;
   if (failures.length === 0 || isDetached(context)) return;
   const failed = failures.map(({ target }) => target).join(", ");
   throw new DavitError("bootstrap_failed", `the coordinator on ${primary.login.host} could not add ${failed}`, {

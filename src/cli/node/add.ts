@@ -48,6 +48,7 @@ type JoinFlags = Omit<SshFlags, "sudoPasswordStdin"> & {
   readonly site?: string;
   readonly takeOver: boolean;
   readonly yes: boolean;
+  readonly verbose: boolean;
 };
 
 type Flags = SshFlags & JoinFlags & { readonly json: boolean };
@@ -58,6 +59,8 @@ export const SSH_FLAGS = {
   sudoPasswordStdin: booleanFlag("read the sudo password from standard input"),
   sshConfig: stringFlag("FILE", "use this file instead of ~/.ssh/config"),
 } as const;
+
+export const VERBOSE_FLAG = booleanFlag("show each step");
 
 export const nodeAdd = buildCommand<Flags, string[], CliContext>({
   docs: {
@@ -84,6 +87,7 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
         "add hosts that still belong to an old davit cluster: deletes the containers of that cluster on them, keeps the volumes",
       ),
       yes: booleanFlag("replace a dead node of this name or address without asking"),
+      verbose: VERBOSE_FLAG,
       json: JSON_FLAG,
     },
   },
@@ -98,11 +102,9 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
   const sudoPassword = await readSudoPassword(this, flags);
   const hosts = new Map(targets.map((target) => [target, { sudoPassword }]));
   const results = await joinHosts(this, flags, hosts);
-  const { joinedNodes, failures, namesWithoutNetwork, hasReplaced, wereKeysRejected } = results;
-  const stateOf = ({ name, presence }: NodeView): string =>
-    namesWithoutNetwork.has(name) ? "has joined, but its network does not work yet" : `is ${presence}`;
+  const { joinedNodes, failures, hasReplaced, wereKeysRejected } = results;
   if (flags.json) printJson(this, joinedNodes);
-  else for (const node of joinedNodes) printResult(this, `${node.name} (${node.address}) ${stateOf(node)}`);
+  else for (const line of describeJoinedNodes(results)) printResult(this, line);
   if (isDetached(this)) return;
   if (joinedNodes.length > 0 && !flags.edge) await restoreProtection(this, joinedNodes, hasReplaced);
   if (joinedNodes.length > 0 && !flags.json && !flags.edge) await suggestRebalance(this);
@@ -110,6 +112,12 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
   if (wereKeysRejected && joinedNodes.length === 0 && failures.every(({ error }) => isUnknownHostKeyError(error)))
     throw new DavitError("ssh_failed", "no host was added: you did not accept the host keys");
   throw combineFailures(failures, targets.length);
+}
+
+export function describeJoinedNodes({ joinedNodes, namesWithoutNetwork }: JoinResults): readonly string[] {
+  const stateOf = ({ name, presence }: NodeView): string =>
+    namesWithoutNetwork.has(name) ? "has joined, but its network does not work yet" : `is ${presence}`;
+  return joinedNodes.map((node) => `${node.name} (${node.address}) ${stateOf(node)}`);
 }
 
 export async function readSudoPassword(context: CliContext, flags: SshFlags): Promise<string | undefined> {
@@ -137,7 +145,7 @@ export async function joinHosts(
   const meshEndpoint = flags.endpoint === undefined ? undefined : parseMeshEndpoint(flags.endpoint);
   const labels = parseLabels(flags.label ?? []);
   const abortController = new AbortController();
-  const printer = new JoinProgressPrinter(context);
+  const printer = new JoinProgressPrinter(context, flags.verbose);
   const prompts = new JoinPrompts(context, printer);
   let wereKeysRejected = false;
   const hostKeys = new HostKeyPrompt(targets, async (keys) => {
@@ -228,6 +236,7 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
           printer.printStep(target, progress);
           job.namesWithoutNetwork.add(node.name);
         }
+        printer.markJoined(target);
         if (request.replaces === undefined) return node;
         job.replacedNames.add(node.name);
         const warning = oldKeyWarning(node, access);

@@ -8,7 +8,7 @@ import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from ".
 import { EXIT } from "../exit-codes.ts";
 import { booleanFlag } from "../flags.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 
 type Flags = { readonly all: boolean; readonly throughput: boolean; readonly json: boolean };
 type Pair = readonly [from: NodeView, to: NodeView];
@@ -52,7 +52,7 @@ async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise
     );
   }
   if (flags.json) printJson(this, checks);
-  else printResult(this, renderChecks(checks, createColorizer(this.hasColor.stdout)));
+  else printResult(this, renderChecks(checks, createColorizer(this.hasColor.stdout), tableWidth(this)));
   for (const fault of describeUndetectedFaults(await client("GET /v1/nodes"), checks))
     printInfo(this, `warning: ${fault}`);
   if (checks.some(({ verdict }) => verdict === "bad")) this.process.exitCode = EXIT.failed;
@@ -135,7 +135,7 @@ export function findingOf({ problem, wayOut: hint }: PeerCheckView): ErrorDetail
   return { message: problem, hint };
 }
 
-export function renderChecks(checks: readonly PeerCheckView[], colorize: Colorize = noColor): string {
+export function renderChecks(checks: readonly PeerCheckView[], colorize: Colorize = noColor, width?: number): string {
   const rows = checks.map((result) => [
     result.from,
     result.to,
@@ -145,7 +145,7 @@ export function renderChecks(checks: readonly PeerCheckView[], colorize: Coloriz
     result.mtu === 0 ? "-" : `${result.mtu}${result.carriesFullPackets ? "" : " lost"}`,
     result.bitsPerSecond === undefined ? "-" : `${(result.bitsPerSecond / 1e6).toFixed(0)} Mbit/s`,
   ]);
-  const table = renderTable(["FROM", "TO", "VERDICT", "ROUND TRIP", "LOSS", "MTU", "THROUGHPUT"], rows);
+  const table = renderTable(["FROM", "TO", "VERDICT", "ROUND TRIP", "LOSS", "MTU", "THROUGHPUT"], rows, width);
   const failedChecks = checks.filter(({ problem }) => problem !== "");
   const explanations = failedChecks.map(({ problem, wayOut: hint }) => `${problem}\n  hint: ${hint}`);
   return [table, ...explanations].join("\n");

@@ -13,7 +13,7 @@ import { booleanFlag } from "../flags.ts";
 import { parseLabelChanges } from "../labels.ts";
 import { completeNodeNames, NODE_REF, variadicRefArgument } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge, formatDuration } from "../../client/units.ts";
 import { nodeAdd } from "./add.ts";
@@ -46,7 +46,13 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       const coordinator = await client("GET /v1/version");
       printResult(
         this,
-        renderNodes([...nodes, ...joiningHosts], coordinator, this.nowMs(), createColorizer(this.hasColor.stdout)),
+        renderNodes(
+          [...nodes, ...joiningHosts],
+          coordinator,
+          this.nowMs(),
+          createColorizer(this.hasColor.stdout),
+          tableWidth(this),
+        ),
       );
     }
     for (const removedNode of await listIfSupported(client("GET /v1/removed-nodes"))) {
@@ -79,12 +85,15 @@ export function renderNodes(
   coordinator: Pick<VersionView, "version" | "protocol">,
   nowMs: number,
   paint: Colorize = noColor,
+  width?: number,
 ): string {
   return renderTable(
     ["NAME", "ADDRESS", "STATE", "AVAILABILITY", "TASKS", "CPU", "MEMORY", "DOCKER", "LABELS", "MESSAGE"],
     nodes.map((node) =>
       "steps" in node ? joiningHostRow(node, nowMs, paint) : nodeRow(node, coordinator, nowMs, paint),
     ),
+    width,
+    ["DOCKER"],
   );
 }
 

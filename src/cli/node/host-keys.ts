@@ -6,7 +6,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { parseKnownHosts } from "../../ssh/config/known-hosts.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import { askYesNo, type CliContext } from "../context.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 
 export type NewHostKey = {
   /** "10.0.0.11" or "[10.0.0.11]:2222": the target host or a jump host. */
@@ -42,7 +42,7 @@ export async function confirmHostKeys(context: CliContext, keys: readonly NewHos
   const isSingleHost = rows.length === 1;
   const question = [
     `${isSingleHost ? "This host is" : "These hosts are"} new. To check the key, run this on ${isSingleHost ? "the host" : "each host"}: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`,
-    renderTable(["HOST", "KEY TYPE", "FINGERPRINT"], rows),
+    renderTable(["HOST", "KEY TYPE", "FINGERPRINT"], rows, tableWidth(context)),
     isSingleHost ? "Accept this host key?" : "Accept all these host keys?",
   ];
   return await askYesNo(context, question.join("\n"));

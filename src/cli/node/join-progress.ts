@@ -1,5 +1,6 @@
 // Prints the progress of hosts that join at the same time. On a terminal, the running steps are updated in place below
 // the finished ones. Otherwise it prints one line per finished step, and a periodic line for slow steps.
+// Without `showsAllSteps`, a host has one line on a terminal, and routine results are not printed.
 
 import type { JoinProgress } from "../../contract/nodes.ts";
 import { type CliContext, printInfo } from "../context.ts";
@@ -7,13 +8,15 @@ import { sanitize } from "../render/sanitize.ts";
 import { type Colorize, createColorizer } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatDuration } from "../../client/units.ts";
+import { type StatusLine, terminalLines } from "../render/status-lines.ts";
+import { noteOfStep } from "./join-notes.ts";
 
 /** A step's duration is printed only if the step took at least this long. */
 const MIN_SHOWN_DURATION_MS = 100;
 /** Without a terminal, the interval between progress lines for a slow step. */
 const PROGRESS_INTERVAL_MS = 10_000;
 
-type RunningStep = { readonly line: string; readonly elapsedAtLastPrintMs: number };
+type RunningStep = { readonly line: string; readonly message: string; readonly elapsedAtLastPrintMs: number };
 
 export class JoinProgressPrinter {
   readonly #context: CliContext;
@@ -24,7 +27,12 @@ export class JoinProgressPrinter {
   /** Lines buffered while a prompt is on the terminal. Undefined if there is no prompt. */
   #bufferedLines: string[] | undefined;
 
-  constructor(context: CliContext) {
+  readonly #showsAllSteps: boolean;
+  /** The last message of each host, which stays on the terminal between its steps. */
+  readonly #lastLines = new Map<string, StatusLine>();
+
+  constructor(context: CliContext, showsAllSteps = true) {
+    this.#showsAllSteps = showsAllSteps;
     this.#context = context;
     this.#paint = createColorizer(context.hasColor.stderr);
     this.#liveLines = new LiveLines(context.terminal, "stderr");
@@ -39,15 +47,20 @@ export class JoinProgressPrinter {
     const hostSteps = this.#runningSteps.get(target) ?? new Map<string, RunningStep>();
     this.#runningSteps.set(target, hostSteps);
     if (state === "started") {
+      this.#lastLines.set(target, { tone: "busy", name: target, status: message, detail: "" });
       const line = `${target}  ${step}: ${sanitize(message)} …`;
       const lastPrintedMs = hostSteps.get(step)?.elapsedAtLastPrintMs ?? 0;
       const isProgressLineDue = !this.#context.isTerminal && elapsedMs - lastPrintedMs >= PROGRESS_INTERVAL_MS;
-      hostSteps.set(step, { line, elapsedAtLastPrintMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
+      hostSteps.set(step, { line, message, elapsedAtLastPrintMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
       if (isProgressLineDue) this.printLine(line);
       return this.#draw();
     }
     hostSteps.delete(step);
     if (skipResultLine) return this.#draw();
+    if (!this.#showsAllSteps && state !== "failed") {
+      const note = noteOfStep(progress);
+      return note === "" ? this.#draw() : this.printLine(`${target}  ${step}: ${sanitize(note)}`);
+    }
     const durationSuffix = elapsedMs >= MIN_SHOWN_DURATION_MS ? ` (${formatDuration(elapsedMs)})` : "";
     const description = `${state === "skipped" ? "nothing to do: " : ""}${sanitize(message)}${durationSuffix}`;
     const tone = state === "failed" ? "bad" : state === "skipped" ? "quiet" : "good";
@@ -57,6 +70,14 @@ export class JoinProgressPrinter {
   /** Removes the host's running steps from the display. */
   endHost(target: string): void {
     this.#runningSteps.delete(target);
+    this.#lastLines.delete(target);
+    this.#draw();
+  }
+
+  /** Shows that the host has joined, while others still do. */
+  markJoined(target: string): void {
+    this.#runningSteps.delete(target);
+    this.#lastLines.set(target, { tone: "good", name: target, status: "joined", detail: "" });
     this.#draw();
   }
 
@@ -77,6 +98,13 @@ export class JoinProgressPrinter {
   }
 
   #runningLines(): readonly string[] {
+    if (!this.#showsAllSteps) {
+      const lines = [...this.#lastLines.values()].map((line) => {
+        const [oldest] = this.#runningSteps.get(line.name)?.values() ?? [];
+        return { ...line, status: oldest?.message ?? line.status };
+      });
+      return terminalLines(lines, this.#context.terminal.size(), this.#paint);
+    }
     return [...this.#runningSteps.values()].flatMap((hostSteps) => [...hostSteps.values()].map(({ line }) => line));
   }
 

@@ -7,7 +7,7 @@ import { MAIN_SITE } from "../../core/facts/sites.ts";
 import { formatBandwidth } from "../../core/model/bandwidth.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printJson, printResult } from "../context.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { formatDuration } from "../../client/units.ts";
 import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
 
@@ -57,7 +57,10 @@ const siteLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const sites = sitesOf(nodes);
     if (json) return printJson(this, sites);
     const rows = sites.map((site) => siteRow(site, nodes));
-    printResult(this, renderTable(["SITE", "READY", "LEASE", "BANDWIDTH", "GATEWAYS", "NODES"], rows));
+    printResult(
+      this,
+      renderTable(["SITE", "READY", "LEASE", "BANDWIDTH", "GATEWAYS", "NODES"], rows, tableWidth(this)),
+    );
   },
 });
 

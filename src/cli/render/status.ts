@@ -35,14 +35,19 @@ function renderProblem(problem: ClusterProblem, colorize: Colorize): string {
   ].join("\n");
 }
 
-export function renderControllers(controllers: readonly ControllerStatus[], nowMs: number, colorize: Colorize): string {
+export function renderControllers(
+  controllers: readonly ControllerStatus[],
+  nowMs: number,
+  colorize: Colorize,
+  width?: number,
+): string {
   const rows = controllers.map((controller) => [
     controller.name,
     controller.state,
     controller.lastRun === undefined ? "-" : formatAge(controller.lastRun.at, nowMs),
     formatLastResult(controller, colorize),
   ]);
-  return renderTable(["CONTROLLER", "STATE", "LAST RUN", "RESULT"], rows);
+  return renderTable(["CONTROLLER", "STATE", "LAST RUN", "RESULT"], rows, width);
 }
 
 function formatLastResult({ lastRun, failures }: ControllerStatus, colorize: Colorize): string {

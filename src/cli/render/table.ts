@@ -1,19 +1,58 @@
-// Formats tables. Each column is as wide as its widest cell, with two spaces between columns. Pure.
+// Formats tables. Each column is as wide as its widest cell, with two spaces between columns. A pipe gets all columns,
+// and one line for each row. On a terminal, the table is fitted to the width (fit-table.ts). Pure.
 
+import type { CliContext } from "../context.ts";
+import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 import { toSingleLine } from "./sanitize.ts";
+import { wrapWords } from "./wrap.ts";
 
-/** Renders the heading and the rows, without trailing spaces. */
-export function renderTable(heading: readonly string[], rows: readonly (readonly string[])[]): string {
-  const allRows = [heading, ...rows.map((row) => row.map(toSingleLine))];
-  const widths = heading.map((_, column) => Math.max(...allRows.map((row) => Bun.stringWidth(row[column] ?? ""))));
-  return allRows.map((row) => renderRow(row, widths)).join("\n");
+/** A text, or one text for a pipe and another for a terminal. */
+export type Cell = string | { readonly pipe: string; readonly terminal: string };
+
+const NOTE_INDENT = "    ";
+
+/** Returns the width for a table on standard output, or undefined for a pipe. */
+export function tableWidth({ terminal }: Pick<CliContext, "terminal">): number | undefined {
+  return terminal.isTty.stdout ? terminal.size().columns : undefined;
 }
 
-function renderRow(row: readonly string[], widths: readonly number[]): string {
-  return row
-    .map((cell, column) => cell + " ".repeat(Math.max(0, (widths[column] ?? 0) - Bun.stringWidth(cell))))
-    .join("  ")
-    .trimEnd();
+/**
+ * Renders the heading and the rows, without trailing spaces. `dispensable` names the columns that a narrow terminal does
+ * without, the least useful first.
+ */
+export function renderTable(
+  heading: readonly string[],
+  rows: readonly (readonly Cell[])[],
+  width?: number,
+  dispensable: readonly string[] = [],
+): string {
+  const textOf = (cell: Cell = ""): string =>
+    toSingleLine(typeof cell === "string" ? cell : width === undefined ? cell.pipe : cell.terminal);
+  const columns = heading.map((name, index) => ({ name, cells: rows.map((row) => textOf(row[index])) }));
+  if (width === undefined || rows.length === 0) return renderLines(columns).join("\n");
+  const { inRow, notes } = fitColumns(columns, width, dispensable);
+  const [first, ...lines] = renderLines(inRow);
+  const notesOf = (row: number): readonly string[] =>
+    notes.flatMap(({ cells }) => wrapWords(cells[row] ?? "", width, NOTE_INDENT));
+  return [first, ...lines.flatMap((line, row) => [line, ...notesOf(row)])].join("\n");
+}
+
+function renderLines(columns: readonly Column[]): readonly string[] {
+  const padded = columns.map((column) => {
+    const width = widthOf(column);
+    return [column.name, ...column.cells].map((cell) => cell + " ".repeat(width - Bun.stringWidth(cell)));
+  });
+  return (padded[0] ?? []).map((_, row) =>
+    padded
+      .map((cells) => cells[row])
+      .join("  ")
+      .trimEnd(),
+  );
+}
+
+/** A terminal shows all of a long text, below its row. */
+export function truncatedInPipe(text: string, columns: number): Cell {
+  return { pipe: truncate(text, columns), terminal: text };
 }
 
 /**

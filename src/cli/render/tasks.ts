@@ -5,10 +5,10 @@ import type { TaskView } from "../../contract/tasks.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { sanitize } from "./sanitize.ts";
 import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
-import { truncate, renderTable } from "./table.ts";
+import { renderTable, tableWidth, truncatedInPipe } from "./table.ts";
 import { formatAge, shortId, shortImage } from "../../client/units.ts";
 
-/** Maximum width of the REASON column. `--json` shows longer reasons in full. */
+/** Maximum width of the REASON column in a pipe. `--json` shows longer reasons in full. */
 const MAX_REASON_WIDTH = 100;
 
 /**
@@ -23,10 +23,18 @@ export async function printTasks(context: CliContext, tasks: readonly TaskView[]
     const publishedPorts = task.desired === "running" ? (portsById.get(task.serviceId) ?? []) : [];
     return { ...task, hostPorts: [...task.hostPorts, ...publishedPorts] };
   });
-  printResult(context, renderTasks(rows, context.nowMs(), createColorizer(context.hasColor.stdout)));
+  printResult(
+    context,
+    renderTasks(rows, context.nowMs(), createColorizer(context.hasColor.stdout), tableWidth(context)),
+  );
 }
 
-export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Colorize = noColor): string {
+export function renderTasks(
+  tasks: readonly TaskView[],
+  nowMs: number,
+  paint: Colorize = noColor,
+  width?: number,
+): string {
   const rows = tasks.map((task) => [
     shortId(task.id),
     task.name,
@@ -35,9 +43,16 @@ export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Co
     paint(toneOf(task), formatTaskState(task)),
     formatAge(task.stateAt, nowMs),
     task.hostPorts.map(formatHostPort).join(" "),
-    truncate(sanitize(task.reason), MAX_REASON_WIDTH),
+    truncatedInPipe(sanitize(task.reason), MAX_REASON_WIDTH),
   ]);
-  return renderTable(["ID", "NAME", "IMAGE", "NODE", "STATE", "SINCE", "HOST PORTS", "REASON"], rows);
+  // Only its ID tells a task from the one that it replaces.
+  const dispensable = new Set(tasks.map(({ name }) => name)).size === tasks.length ? ["ID"] : [];
+  return renderTable(
+    ["ID", "NAME", "IMAGE", "NODE", "STATE", "SINCE", "HOST PORTS", "REASON"],
+    rows,
+    width,
+    dispensable,
+  );
 }
 
 export function formatHostPort({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {

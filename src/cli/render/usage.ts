@@ -21,7 +21,7 @@ export function missingNodeWarnings({ missing: missingNodes }: UsageView): reado
   return missingNodes.map(({ node, reason }) => `warning: ${node} is not included: ${reason}`);
 }
 
-export function usageLines(usage: UsageView, layout: UsageLayout): readonly string[] {
+export function usageLines(usage: UsageView, layout: UsageLayout, width?: number): readonly string[] {
   if (usage.nodes.length === 0)
     return [
       usage.missing.length === 0 ? "there are no nodes yet: add one with davit node add" : "no node was measured",
@@ -39,9 +39,11 @@ export function usageLines(usage: UsageView, layout: UsageLayout): readonly stri
   const taskRows = usage.tasks
     .toSorted(compare)
     .map((task) => [task.name, nodeNames.get(task.nodeId) ?? "", ...resourceCells(task)]);
-  const tables = [renderTable(["NODE", ...RESOURCE_COLUMNS], nodeRows)];
-  if (serviceRows.length > 0) tables.push(renderTable(["SERVICE", ...RESOURCE_COLUMNS, "REQ/S", "5XX/S"], serviceRows));
-  if (layout.tasks && taskRows.length > 0) tables.push(renderTable(["TASK", "NODE", ...RESOURCE_COLUMNS], taskRows));
+  const tables = [renderTable(["NODE", ...RESOURCE_COLUMNS], nodeRows, width)];
+  if (serviceRows.length > 0)
+    tables.push(renderTable(["SERVICE", ...RESOURCE_COLUMNS, "REQ/S", "5XX/S"], serviceRows, width));
+  if (layout.tasks && taskRows.length > 0)
+    tables.push(renderTable(["TASK", "NODE", ...RESOURCE_COLUMNS], taskRows, width));
   return tables.join("\n\n").split("\n");
 }
 

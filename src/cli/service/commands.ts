@@ -23,7 +23,7 @@ import { parseVariables } from "../labels.ts";
 import { findService, PROJECT_FLAGS, type ProjectFlags } from "../project/project.ts";
 import { variadicServiceArgument, singleServiceArgument, serviceParser, toFullName } from "../project/short-names.ts";
 import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../refs.ts";
-import { truncate, renderTable } from "../render/table.ts";
+import { type Cell, renderTable, tableWidth, truncatedInPipe } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
 import { shortId, shortImage } from "../../client/units.ts";
@@ -60,23 +60,23 @@ const serviceLs = buildCommand<LsFlags, [], CliContext>({
         "services",
         "there are no services yet; create some with davit deploy -f compose.yaml",
       );
-    printResult(this, renderServices(services));
+    printResult(this, renderServices(services, tableWidth(this)));
   },
 });
 
 /** Renders the table of services. `asleep` means that the service is scaled down because it is idle. */
-export function renderServices(services: readonly ServiceView[]): string {
+export function renderServices(services: readonly ServiceView[], width?: number): string {
   const rows = services.map((service) => [
     shortId(service.id),
     service.name,
     service.autoscale === undefined
       ? service.mode.kind
       : `autoscaled ${service.autoscale.min}-${service.autoscale.max}`,
-    `${service.healthy}/${service.desired}`,
+    healthCell(service),
     shortImage(service.image),
     formatPorts(service),
-    service.updateStatus?.state ?? "",
-    truncate(
+    updateCell(service),
+    truncatedInPipe(
       [
         ...(service.stopped === true ? ["stopped"] : []),
         ...(service.asleep === true ? ["scaled down: no connections"] : []),
@@ -85,7 +85,21 @@ export function renderServices(services: readonly ServiceView[]): string {
       80,
     ),
   ]);
-  return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows);
+  return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows, width, [
+    "ID",
+    "MODE",
+  ]);
+}
+
+/** A task that has completed is not missing. */
+function healthCell({ healthy, desired, completed = 0 }: ServiceView): Cell {
+  const terminal = completed > 0 && completed >= desired ? "completed" : `${healthy}/${desired - completed}`;
+  return { pipe: `${healthy}/${desired}`, terminal };
+}
+
+function updateCell({ updateStatus }: ServiceView): Cell {
+  const state = updateStatus?.state ?? "";
+  return { pipe: state, terminal: state === "completed" ? "" : state.replace("_", " ") };
 }
 
 /**
@@ -302,11 +316,11 @@ const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliCon
     const client = await this.client();
     const explanation = await client("GET /v1/services/{ref}/explain", { ref });
     if (json) printJson(this, explanation);
-    else printResult(this, renderExplanation(explanation));
+    else printResult(this, renderExplanation(explanation, tableWidth(this)));
   },
 });
 
-function renderExplanation({ summary, waiting, nodes }: ServiceExplainView): string {
+function renderExplanation({ summary, waiting, nodes }: ServiceExplainView, width?: number): string {
   const reasons = waiting.map(({ reason, tasks }) => {
     const names = `${tasks.slice(0, MAX_LISTED_TASKS).join(", ")}${tasks.length > MAX_LISTED_TASKS ? ", …" : ""}`;
     return `${tasks.length} ${tasks.length === 1 ? "task waits" : "tasks wait"}: ${reason} (${names})`;
@@ -325,9 +339,9 @@ function renderExplanation({ summary, waiting, nodes }: ServiceExplainView): str
     node.node,
     String(node.tasks),
     formatEligibility(node),
-    truncate(formatScores(node), 100),
+    truncatedInPipe(formatScores(node), 100),
   ]);
-  return [...lines, "", renderTable(["NODE", "TASKS", "RESULT", "SCORES"], rows)].join("\n");
+  return [...lines, "", renderTable(["NODE", "TASKS", "RESULT", "SCORES"], rows, width)].join("\n");
 }
 
 function formatEligibility({ takes: isEligible, rank, reason }: NodeExplainView): string {

@@ -19,7 +19,7 @@ import { booleanFlag } from "../flags.ts";
 import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../project/project.ts";
 import { confirmFolderStack } from "../project/other-project.ts";
 import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../refs.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/pending-deletions.ts";
@@ -41,13 +41,20 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const rows = stacks.map(({ name, services, healthy, desired, state, completed, stopped, expiresAt = "" }) => [
       name,
       String(services),
-      `${healthy}/${desired}`,
+      { pipe: `${healthy}/${desired}`, terminal: `${healthy}/${Math.max(0, desired - (completed ?? 0))}` },
       [state, ...(completed ? [`(${completed} completed)`] : []), ...(stopped ? [`(${stopped} stopped)`] : [])].join(
         " ",
       ),
       ...(hasPreviews ? [expiresAt] : []),
     ]);
-    printResult(this, renderTable(["NAME", "SERVICES", "HEALTHY", "STATE", ...(hasPreviews ? ["EXPIRES"] : [])], rows));
+    printResult(
+      this,
+      renderTable(
+        ["NAME", "SERVICES", "HEALTHY", "STATE", ...(hasPreviews ? ["EXPIRES"] : [])],
+        rows,
+        tableWidth(this),
+      ),
+    );
   },
 });
 

@@ -17,7 +17,7 @@ import {
 } from "../context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
 import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { parseTime } from "../logs/flags.ts";
 import { parseLocalTimeMs } from "../times.ts";
@@ -70,7 +70,7 @@ async function runRebalance(this: CliContext, flags: RebalanceFlags): Promise<vo
   const plan = await client("POST /v1/rebalance", { dryRun: true, body: {} });
   printTargetCluster(this);
   if (flags.dryRun && flags.json) return printJson(this, plan);
-  if (!flags.json) printResult(this, renderPlan(plan));
+  if (!flags.json) printResult(this, renderPlan(plan, tableWidth(this)));
   if (flags.dryRun || plan.moves.length === 0) return flags.json ? printJson(this, plan) : undefined;
   if (!flags.yes && !(await confirmMoves(this))) return printInfo(this, "nothing was moved");
   const result = await client("POST /v1/rebalance", {
@@ -89,11 +89,11 @@ async function confirmMoves(context: CliContext): Promise<boolean> {
   );
 }
 
-function renderPlan({ moves, stays: unmovedServices }: RebalanceView): string {
+function renderPlan({ moves, stays: unmovedServices }: RebalanceView, width?: number): string {
   const rows = moves.map(({ task, from, to, why: reason }) => [task, from, to, reason]);
   const lines =
     moves.length === 0 ? ["nothing to move: the tasks are already where the scheduler would place them"] : [];
-  if (moves.length > 0) lines.push(renderTable(["TASK", "FROM", "TO", "WHY"], rows));
+  if (moves.length > 0) lines.push(renderTable(["TASK", "FROM", "TO", "WHY"], rows, width));
   return [...lines, ...unmovedServices.map(({ service, reason }) => `${service} stays: ${reason}`)].join("\n");
 }
 

@@ -5,7 +5,7 @@ import type { EndpointsView } from "../../contract/services.ts";
 import { type CliContext, JSON_FLAG, printResult, printJson } from "../context.ts";
 import { singleServiceArgument } from "../project/short-names.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 
 export const lookup = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: {
@@ -21,7 +21,7 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
     const client = await this.client();
     const view = await client("GET /v1/services/{ref}/endpoints", { ref });
     if (json) printJson(this, view);
-    else printResult(this, renderEndpoints(view, createColorizer(this.hasColor.stdout)));
+    else printResult(this, renderEndpoints(view, createColorizer(this.hasColor.stdout), tableWidth(this)));
   },
 });
 
@@ -31,6 +31,7 @@ const TRAFFIC_LABELS = { in: "yes", waiting: "waiting", out: "no" } as const;
 export function renderEndpoints(
   { service, address, ports, endpoints }: EndpointsView,
   paint: Colorize = noColor,
+  width?: number,
 ): string {
   const addressText =
     address === undefined ? "has no address of its own: its name resolves to its tasks" : `has the address ${address}`;
@@ -44,5 +45,5 @@ export function renderEndpoints(
     String(weight),
     paint(state === "in" ? "good" : "bad", TRAFFIC_LABELS[state]),
   ]);
-  return `${heading}\n\n${renderTable(["TASK", "NODE", "ADDRESS", "WEIGHT", "TRAFFIC"], rows)}`;
+  return `${heading}\n\n${renderTable(["TASK", "NODE", "ADDRESS", "WEIGHT", "TRAFFIC"], rows, width)}`;
 }

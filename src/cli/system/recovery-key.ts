@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { RecoveryView } from "../../contract/system.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
 
@@ -22,17 +22,17 @@ export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliConte
     if (recovery.copies.length > 0)
       printInfo(
         this,
-        `It opens these copies of the coordinator's state:\n${renderStateBackups(recovery, this.nowMs())}`,
+        `It opens these copies of the coordinator's state:\n${renderStateBackups(recovery, this.nowMs(), tableWidth(this))}`,
       );
   },
 });
 
 /** Renders the table of state backups, which the API calls `copies`. */
-function renderStateBackups({ copies: backups }: RecoveryView, nowMs: number): string {
+function renderStateBackups({ copies: backups }: RecoveryView, nowMs: number, width?: number): string {
   const rows = backups.map(({ node, at, sizeBytes = 0, problem = "" }) =>
     at === undefined
       ? [node, "-", "-", problem || "not sent yet"]
       : [node, `${formatAge(at, nowMs)} ago`, formatBytes(sizeBytes), problem],
   );
-  return renderTable(["NODE", "COPY", "SIZE", "PROBLEM"], rows);
+  return renderTable(["NODE", "COPY", "SIZE", "PROBLEM"], rows, width);
 }

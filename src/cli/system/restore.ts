@@ -12,7 +12,7 @@ import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
 import { throwIfOtherMemberRuns } from "../standby/other-member.ts";
 import { connectTo, withSshHint } from "../connect.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { unpackBackup } from "./backup-file.ts";
 import {
   findSystemdService,
@@ -138,7 +138,7 @@ export async function restoreData(
 ): Promise<boolean> {
   const preparedRestore = await (await context.restorer()).prepare(request);
   try {
-    printResult(context, renderPreview(preparedRestore.preview, request.backup));
+    printResult(context, renderPreview(preparedRestore.preview, request.backup, tableWidth(context)));
     if (!skipConfirmation && !(await confirmRestore(context))) {
       await preparedRestore.discard();
       printInfo(context, "nothing was changed");
@@ -172,6 +172,7 @@ async function confirmRestore(context: CliContext): Promise<boolean> {
 function renderPreview(
   { clusterId, revision, nodes, notes }: RestorePreview,
   backup: UnpackedBackup | undefined,
+  width: number | undefined,
 ): string {
   const source = backup === undefined ? "present state" : `state of ${backup.manifest.createdAt}`;
   const rows = nodes.map(({ name, host, taskCount, problem }) => [
@@ -184,7 +185,7 @@ function renderPreview(
     .map(({ name }) => name);
   return [
     `${source}, revision ${revision}, cluster ${clusterId}`,
-    ...(rows.length === 0 ? ["it has no nodes"] : [renderTable(["NODE", "ADDRESS", "RUNS"], rows)]),
+    ...(rows.length === 0 ? ["it has no nodes"] : [renderTable(["NODE", "ADDRESS", "RUNS"], rows, width)]),
     ...notes,
     ...(nodesWithNewerBackup.length === 0
       ? []

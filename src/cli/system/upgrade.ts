@@ -42,6 +42,7 @@ import {
   type TargetBinary,
 } from "../upgrade/plan.ts";
 import { renderPlan } from "../upgrade/render-plan.ts";
+import { tableWidth } from "../render/table.ts";
 
 /** How long to wait for the coordinator to respond after its restart. */
 const COORDINATOR_TIMEOUT_MS = 15_000;
@@ -93,7 +94,14 @@ async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
     await requireSameVersion(this);
     await requireUpgradedStandby(this);
     const steps = planNodes(await waitForSettledNodes(this));
-    if (await confirmPlan(this, flags, renderPlan("none", steps), await areNodesUpToDate(this, steps)))
+    if (
+      await confirmPlan(
+        this,
+        flags,
+        renderPlan("none", steps, undefined, tableWidth(this)),
+        await areNodesUpToDate(this, steps),
+      )
+    )
       await upgradeNodes(this, upgrader, steps, false);
     return;
   }
@@ -136,7 +144,8 @@ async function upgradeCluster(
   const pairPlan = await pair.check(nodes, stepOrProblem);
   const isUpToDate =
     stepOrProblem === "none" && pairPlan?.otherStep !== "replace" && (await areNodesUpToDate(context, steps));
-  if (!(await confirmPlan(context, flags, renderPlan(stepOrProblem, steps, pairPlan), isUpToDate))) return;
+  if (!(await confirmPlan(context, flags, renderPlan(stepOrProblem, steps, pairPlan, tableWidth(context)), isUpToDate)))
+    return;
   await uploadOtherArchitectures(host, installation, targets, coordinatorArch);
   await upgradeCoordinator(context, host, installation, stepOrProblem, target);
   if (stepOrProblem !== "none") await waitForReconnect(context, nodes);
@@ -222,7 +231,14 @@ async function downgradeCluster(
     ({ method, node }) => method === "agent" || (method === "skip" && node.protocol !== undefined),
   );
   const isPackaged = installation.debianPackage !== "";
-  if (!(await confirmPlan(context, flags, renderPlan(isPackaged ? "package" : "replace", steps)))) return;
+  if (
+    !(await confirmPlan(
+      context,
+      flags,
+      renderPlan(isPackaged ? "package" : "replace", steps, undefined, tableWidth(context)),
+    ))
+  )
+    return;
   await upgradeNodes(context, upgrader, steps, true);
   // Edge nodes get the version that the coordinator has, so they come after it.
   const edgeSteps = planNodes(nodes).filter(({ method }) => method === "background");

@@ -29,11 +29,13 @@ export function renderPlan(
   coordinatorStep: keyof typeof COORDINATOR_STEP_LABELS,
   nodeSteps: readonly NodeStep[],
   pair?: Pair,
+  width?: number,
 ): string {
   const rows = nodeSteps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
   const table = renderTable(
     ["WHERE", "VERSION", "WHAT"],
     [...coordinatorRows(COORDINATOR_STEP_LABELS[coordinatorStep], pair), ...rows],
+    width,
   );
   return `${table}\nNodes are changed one after the other. Containers keep running, except that functions are updated if their runtime changes.`;
 }

@@ -20,7 +20,7 @@ import { parseDuration } from "../durations.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { waitForOperation } from "../poll.ts";
 import { completeNodeNames, VOLUME_REF } from "../refs.ts";
-import { truncate, renderTable } from "../render/table.ts";
+import { renderTable, tableWidth, truncate } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
 import { printTransferOutcome } from "./data.ts";
@@ -228,7 +228,10 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
     `${describeAge(at, nowMs)}${isIncomplete === true ? " (incomplete)" : ""}${isBeforeSkipped === true ? " ('before' did not run)" : ""}${isKept === true ? " (may be of old data: keep does not remove it)" : ""}`,
     consistencyLabel(rest),
   ]);
-  printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE", "SHOWS"], tableRows));
+  printResult(
+    context,
+    renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE", "SHOWS"], tableRows, tableWidth(context)),
+  );
 }
 
 function describeAge(at: string, nowMs: number): string {

@@ -17,7 +17,7 @@ import {
 } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { VOLUME_REF, VOLUME_REFS } from "../refs.ts";
-import { renderTable } from "../render/table.ts";
+import { renderTable, tableWidth } from "../render/table.ts";
 import { formatAge } from "../../client/units.ts";
 import { renderBackup, volumeBackup, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
@@ -45,7 +45,7 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       );
     if (volumes.length === 0)
       printResult(this, "there are no volumes yet: davit creates them for the services of Compose files");
-    else printResult(this, renderVolumes(volumes, sizes, this.nowMs()));
+    else printResult(this, renderVolumes(volumes, sizes, this.nowMs(), tableWidth(this)));
     for (const line of volumes.flatMap(renderWarnings)) printInfo(this, line);
     // `davit stack ls` shows the expiry only while the preview has services.
     for (const { name, expiresAt, services = [] } of volumes)
@@ -69,7 +69,12 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
  * replica. `oldOn` lists the nodes with stale data (outdated copies). `replaced` marks a volume that holds the data
  * from before an import or restore. `isMissing` means that the data was deleted outside davit.
  */
-function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
+function renderVolumes(
+  volumes: readonly VolumeView[],
+  sizes: readonly VolumeSizeView[],
+  nowMs: number,
+  width?: number,
+): string {
   const rows = volumes.map((volume) => {
     const { name, driver, services = [], backup, replaced, transfer } = volume;
     const copies = describeCopies(volume, nowMs);
@@ -84,7 +89,7 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
       backup === undefined ? "" : renderBackup(backup, nowMs),
     ];
   });
-  return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
+  return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows, width, ["DRIVER"]);
 }
 
 type CopyLabel = { readonly node: string; readonly label: string };

@@ -187,6 +187,7 @@ export class NodeJoiner {
       step: "ready",
       state: problem === undefined ? "done" : "failed",
       message: problem ?? `${node.name} is ready; its containers get addresses from ${node.subnet}`,
+      note: problem ?? "",
       elapsedMs: clock.bootMs() - startedMs,
     });
     return id;

@@ -17,6 +17,9 @@ import enableLiveRestoreScript from "../scripts/enable-live-restore.sh" with { t
 import installPackagesScript from "../scripts/install-packages.sh" with { type: "text" };
 import runDetachedScript from "../scripts/run-detached.sh" with { type: "text" };
 
+/** `isNew` is set if davit has installed Docker. */
+type EngineOutcome = StepOutcome<void> & { readonly isNew?: boolean };
+
 const INSTALL_TIMEOUT_MS = 15 * 60_000;
 /** How long the join waits for another package installation on the host. Unattended upgrades take a few minutes. */
 const LOCK_TIMEOUT_S = 300;
@@ -31,7 +34,7 @@ export async function ensureEngine(
   shell: HostCommands,
   facts: HostFacts,
   reportProgress: (message: string) => void,
-): Promise<StepOutcome<void>> {
+): Promise<EngineOutcome> {
   const plan = planEngine(facts);
   const tools = planToolInstallation(facts);
   if (tools.kind === "impossible") throw new DavitError("preflight_failed", tools.message, { hint: tools.hint });
@@ -50,12 +53,22 @@ export async function ensureEngine(
         toolPackages.length === 0
           ? engineMessage
           : `${engineMessage}; installed ${toolPackages.join(", ")} with ${facts.packageManager}`;
-      return { value: undefined, message, skipped: plan.kind === "present" && toolPackages.length === 0 };
+      return {
+        value: undefined,
+        message,
+        note: plan.kind === "start" ? engineMessage : "",
+        skipped: plan.kind === "present" && toolPackages.length === 0,
+      };
     }
     case "install": {
       const fullPlan = { ...plan, packages: [...plan.packages, ...toolPackages] };
       await runInstallation(shell, { ...fullPlan, withDocker: true }, reportProgress);
-      return { value: undefined, message: `installed ${fullPlan.packages.join(", ")} with ${plan.packageManager}` };
+      return {
+        value: undefined,
+        message: `installed ${fullPlan.packages.join(", ")} with ${plan.packageManager}`,
+        note: "",
+        isNew: true,
+      };
     }
     case "impossible":
       throw new DavitError("preflight_failed", plan.message, { hint: plan.hint });
@@ -70,7 +83,7 @@ export async function ensureEngine(
  */
 export async function ensureLiveRestore(
   shell: HostCommands,
-  engine: StepOutcome<void>,
+  engine: EngineOutcome,
   settingsPath = "/etc/docker/daemon.json",
 ): Promise<StepOutcome<void>> {
   const argv = scriptArgv("davit-live-restore", enableLiveRestoreScript, settingsPath);
@@ -80,7 +93,13 @@ export async function ensureLiveRestore(
     exitCode === 0
       ? `turned on live-restore in ${settingsPath}, so that containers outlive a restart of Docker`
       : `live-restore stays off, because ${lastLine(stdout || stderr)}. Drain the node before you restart or upgrade Docker`;
-  return { value: undefined, message: `${engine.message}; ${remark}` };
+  // The settings of a Docker that was there before belong to the user.
+  const notes = exitCode === 0 && engine.isNew === true ? [] : [engine.note ?? "", remark];
+  return {
+    value: undefined,
+    message: `${engine.message}; ${remark}`,
+    note: notes.filter((note) => note !== "").join("; "),
+  };
 }
 
 async function startEngine(shell: HostCommands): Promise<void> {

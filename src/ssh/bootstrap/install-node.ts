@@ -36,7 +36,11 @@ export async function checkHost(
   // Only a step's result stays on the screen.
   const verdict = `${facts.os.name}, ${facts.architecture}, kernel ${facts.kernel}: the host can join`;
   const message = [verdict, ...texts].join(". Warning: ");
-  return { value: { facts, formerId: previousNodeId }, message };
+  return {
+    value: { facts, formerId: previousNodeId },
+    message,
+    note: texts.map((text) => `Warning: ${text}`).join(". "),
+  };
 }
 
 export type InstallInput = AgentConfig & {

@@ -165,7 +165,7 @@ function preflightStep(
   return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
     if (root.problems.length === 0) await waitForCloudInit(root.shell, request.host, reportProgress);
-    const { value, message } = await checkHost(steps, reportProgress, {
+    const { value, ...texts } = await checkHost(steps, reportProgress, {
       shell: root.shell,
       context: {
         ...membership,
@@ -183,7 +183,7 @@ function preflightStep(
         input.checkCanJoin?.(connection.hostKey);
       },
     });
-    return { value: { ...value, root }, message };
+    return { value: { ...value, root }, ...texts };
   });
 }
 

@@ -7,6 +7,7 @@ export type StepProgress = {
   readonly step: string;
   readonly state: "started" | "done" | "skipped" | "failed";
   readonly message: string;
+  readonly note?: string;
   readonly elapsedMs: number;
 };
 
@@ -14,6 +15,8 @@ export type StepProgress = {
 export type StepOutcome<Value> = {
   readonly value: Value;
   readonly message: string;
+  /** The part of the result that the user must see. Empty if all of it is routine. */
+  readonly note?: string;
   readonly skipped?: boolean;
 };
 
@@ -42,6 +45,7 @@ export function createStepRunner(report: (progress: StepProgress) => void, nowMs
           step,
           state: outcome.skipped === true ? "skipped" : "done",
           message: outcome.message,
+          ...(outcome.note !== undefined && { note: outcome.note }),
           elapsedMs: elapsed(),
         });
         return outcome.value;

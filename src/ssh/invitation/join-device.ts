@@ -55,13 +55,13 @@ export async function joinDevice(input: JoinDeviceInput): Promise<Pick<Cluster, 
     "preflight",
     "check the host",
     async (reportProgress) => {
-      const { value, message } = await checkHost(steps, reportProgress, {
+      const { value, ...texts } = await checkHost(steps, reportProgress, {
         shell,
         context: preflightContextOf(cluster, input.takesOver),
         rootAccessErrors: [],
         wallNowMs: () => nowMs() + clockOffsetMs,
       });
-      return { value: { ...value, ...(await findSshServer(input, value.facts)) }, message };
+      return { value: { ...value, ...(await findSshServer(input, value.facts)) }, ...texts };
     },
   );
   const node = await installNode(steps, {
@@ -154,7 +154,11 @@ async function register(
   const keys = { hostKey, agentKey, meshKey: await runAgent(shell, "mesh-key") };
   const reply = await call("register", { ...host, keys, volumes: [...volumeExistsByName], hasVolumesOfOtherCluster });
   await runAgent(shell, "join-mesh", JSON.stringify(reply.mesh));
-  return { value: reply, message: `the cluster knows this device; its address in the site is ${host.address.host}` };
+  return {
+    value: reply,
+    message: `the cluster knows this device; its address in the site is ${host.address.host}`,
+    note: "",
+  };
 }
 
 async function runAgent(shell: HostCommands, command: string, stdin = ""): Promise<string> {
@@ -173,7 +177,7 @@ async function silentGateways(shell: HostCommands, gateways: Gateways): Promise<
 async function waitForHandshake({ shell, sleep }: JoinDeviceInput, gateways: Gateways): Promise<StepOutcome<void>> {
   for (let pollsLeft = HANDSHAKE_POLLS; pollsLeft > 0; pollsLeft--) {
     if ((await silentGateways(shell, gateways)).length < gateways.length)
-      return { value: undefined, message: "a gateway answers over WireGuard" };
+      return { value: undefined, message: "a gateway answers over WireGuard", note: "" };
     await sleep(POLL_INTERVAL_MS);
   }
   if ((await shell.exec(["wg", "show", "davit-wg"])).exitCode !== 0)
@@ -193,7 +197,7 @@ async function waitUntilReady(
 ): Promise<StepOutcome<void>> {
   for (let requestsLeft = STATUS_REQUESTS; ; requestsLeft--) {
     const { isReady, reason } = await call("status", request);
-    if (isReady) return { value: undefined, message: `the coordinator has connected to ${name}` };
+    if (isReady) return { value: undefined, message: `the coordinator has connected to ${name}`, note: "" };
     if (requestsLeft === 1)
       throw new DavitError("timeout", `${name} has joined, but is not ready: ${reason}`, {
         hint: "the coordinator keeps trying, and davit node ls shows when it succeeds. On this device, see journalctl -u davit-agent -u ssh",

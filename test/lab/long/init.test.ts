@@ -43,7 +43,10 @@ async function stopInitAt(text: string, how: "interrupt" | "kill" | "disconnect"
   if (how === "disconnect")
     stop.signal.addEventListener("abort", () => void lab.shell("n1", "loginctl kill-user admin"));
   const onOutput = (output: string): void => void (output.includes(text) && stop.abort());
-  const { exitCode, stderr } = await laptop.davit(["init", ...logins, ...AGREED], { [how]: stop.signal, onOutput });
+  const { exitCode, stderr } = await laptop.davit(["init", ...logins, ...AGREED, "--verbose"], {
+    [how]: stop.signal,
+    onOutput,
+  });
   expect(stop.signal.aborted, stderr).toBe(true);
   expect(exitCode).not.toBe(0);
 }
