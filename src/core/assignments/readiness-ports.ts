@@ -19,7 +19,7 @@ export function portFieldsOf(
   state: State,
   task: Task,
   version: ServiceVersion,
-): Pick<TaskAssignment, "awaits" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"> {
+): Pick<TaskAssignment, "awaits" | "isWorker" | "watchedPorts" | "requiredPorts" | "watchesExposedPorts"> {
   const routed = routedVersionOf(state, task) ?? version;
   const withRoutes = { ...version.spec, ingress: routed.spec.ingress ?? [] };
   const spec = routed.templateHash === version.templateHash ? withRoutes : version.spec;
@@ -30,9 +30,10 @@ export function portFieldsOf(
   const requiredPorts = (task.requiredPorts ?? []).filter((port) => ownPorts.includes(port));
   return {
     ...(awaits === undefined ? {} : { awaits }),
+    ...(task.isWorker && awaitsOnlyImagePorts(spec) && { isWorker: true }),
     ...(watchedPorts.length === 0 ? {} : { watchedPorts }),
     ...(watchedPorts.length === 0 &&
-      chosenOrderOf(spec) === undefined &&
+      (chosenOrderOf(spec) === undefined || awaits !== undefined) &&
       spec.template.container.networkMode === undefined && { watchesExposedPorts: true }),
     ...(requiredPorts.length === 0 ? {} : { requiredPorts }),
   };
@@ -61,6 +62,12 @@ export function readinessPortsOf({
   return { called: routed, declared: sortedPorts(scale?.ports ?? exposed).filter((port) => !routed.includes(port)) };
 }
 
+/** Whether ports decide readiness, and the specification names none. */
+export function awaitsOnlyImagePorts(spec: ServiceSpec): boolean {
+  const ports = readinessPortsOf(spec);
+  return ports !== undefined && ports.called.length + ports.declared.length === 0;
+}
+
 /**
  * The maximum number of `expose` ports that are stored. A range may have thousands of ports, but checking more than a
  * hundred would not change how long a task waits, because no program listens on all of them.
@@ -72,12 +79,6 @@ const MAX_EXPOSED_PORTS = 100;
  * adding them would needlessly create a new service version.
  */
 export function withExposedPorts(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
-  const readinessPorts = readinessPortsOf(spec);
-  if (
-    ports.length === 0 ||
-    readinessPorts === undefined ||
-    readinessPorts.called.length + readinessPorts.declared.length > 0
-  )
-    return spec;
+  if (ports.length === 0 || !awaitsOnlyImagePorts(spec)) return spec;
   return { ...spec, exposed: sortedPorts(ports).slice(0, MAX_EXPOSED_PORTS) };
 }

@@ -63,6 +63,8 @@ export type TaskAssignment = {
   readonly awaits?: ReadinessPorts;
   /** The agent reports whether the task listens on these TCP ports, for as long as it runs. */
   readonly watchedPorts?: readonly number[];
+  /** `awaits` applies only after the task has listened in an earlier attempt. */
+  readonly isWorker?: true;
   /** The agent reports `isListening`. */
   readonly watchesExposedPorts?: true;
   /** The agent reports `dataCheck`. */

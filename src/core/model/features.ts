@@ -61,6 +61,8 @@ export const FIRST_PROTOCOL = {
   automaticUpdates: 10,
   /** Agents hold volumes at one moment for a backup. */
   moments: 10,
+  /** Agents report whether a task listens on an exposed port. */
+  listeningReports: 10,
 } as const;
 
 export type Feature = keyof typeof FIRST_PROTOCOL;

@@ -377,6 +377,8 @@ export type Task = {
   readonly resize?: { readonly fromVersion: number; readonly atMs: WallMs; readonly failures: number };
   /** For a task that an update created: the `requiredPorts` of its rollout. */
   readonly requiredPorts?: readonly number[];
+  /** The task is not expected to listen on the ports that its image exposes. */
+  readonly isWorker?: true;
   /** For a migration: how often it is restarted. After that it is not replaced, and waits for the next deployment. */
   readonly maxRestarts?: number;
   /** The task that this one replaces, if any. */

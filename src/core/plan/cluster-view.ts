@@ -18,6 +18,7 @@ import {
 import { missingPerReplicaVolumes, volumeNames } from "../facts/per-replica-volumes.ts";
 import { type RemovedNeed, removedNeedOf } from "../facts/removed-needs.ts";
 import { hasEverStarted, lastGoodVersion } from "../facts/rollouts.ts";
+import { type ServiceUse, serviceUses } from "../facts/service-uses.ts";
 import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import {
@@ -108,6 +109,7 @@ export class ClusterView {
   /** The jobs that start an overlapping run in this plan. */
   readonly #overlappingJobs: ServiceId[] = [];
   readonly #presence: TrackedPresence;
+  #serviceUses: ReturnType<typeof serviceUses> | undefined;
   /** Tasks that this plan stops. */
   readonly #stopping = new Map<TaskId, Task>();
   readonly #unmetDependencies = new Map<ServiceId, string | undefined>();
@@ -411,6 +413,13 @@ export class ClusterView {
     const isRepair =
       snapshot.rollout?.fromVersion !== undefined && version !== undefined && hasEverStarted(version, tasks);
     return isRepair ? undefined : { reason, waitsFor: "service" };
+  }
+
+  /** How other services use the one with this name. */
+  usesOf(name: string): ReadonlySet<ServiceUse> {
+    this.#hasReadClusterState = true;
+    this.#serviceUses ??= serviceUses(this.#world.state);
+    return this.#serviceUses.get(name) ?? new Set();
   }
 
   /** Whether other services start only after this one has completed. */

@@ -10,6 +10,7 @@ import type { Allocation, Placement } from "../place/place.ts";
 import { placementRequest } from "../place/placement-request.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { maxRestartsField } from "./migrations.ts";
+import { workerField } from "./workers.ts";
 import { requiredPortsField } from "./required-ports.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 import type { Step, GapFields } from "./step.ts";
@@ -102,6 +103,7 @@ export class PlanBuilder {
       volumes: volumeNames(spec.template, input.slot),
       weight: taskSet?.weight ?? 100,
       ...(input.version === service.version ? requiredPortsField(this.view, snapshot) : {}),
+      ...workerField(this.view, snapshot, spec),
       ...maxRestartsField(this.view, snapshot, spec, input.cause),
       ...(input.replaces === undefined ? {} : { replaces: input.replaces }),
       ...(input.boundNodeId === undefined ? {} : { boundNodeId: input.boundNodeId }),

@@ -61,11 +61,16 @@ function targetOf(assignment: TaskAssignment, containerId: string, labels?: Obse
 
 /**
  * Returns the ports that stand in for a health check: the published or routed ports (`called`), or the declared ports
- * if there are none. Returns none if the container has a health check.
+ * if there are none. Returns none if the container has a health check, or is a worker.
  */
-export function awaitedPorts({ awaits }: TaskAssignment, container: ObservedContainer): readonly number[] {
+export function awaitedPorts(
+  { awaits, isWorker }: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+): readonly number[] {
   const { pid, engineHealth, exposedPorts = [] } = container;
   if (awaits === undefined || engineHealth !== undefined || pid === undefined) return [];
+  if (isWorker && !run.hasListenedBefore) return [];
   return awaits.called.length > 0 ? awaits.called : [...new Set([...awaits.declared, ...exposedPorts])];
 }
 
@@ -102,7 +107,7 @@ export function evaluateHealth(
     const hasPassed = engineHealth.status === "healthy" || verdict?.healthy === true || run.hasPassedCheck === true;
     return hasPassed ? { kind: "healthy" } : healthBeforeResult(input, run);
   }
-  return awaitedPorts(assignment, container).length > 0
+  return awaitedPorts(assignment, run, container).length > 0
     ? { kind: "healthy" }
     : healthFromUptime(input, assignment, run);
 }

@@ -39,7 +39,7 @@ export function planPorts(
   health: Exclude<Health, { kind: "unhealthy" }>,
 ): PortPlan {
   const isReady = run.status.healthy === true;
-  const awaited = isReady && assignment.awaits?.called.length === 0 ? [] : awaitedPorts(assignment, container);
+  const awaited = isReady && assignment.awaits?.called.length === 0 ? [] : awaitedPorts(assignment, run, container);
   const exposed = exposedPortsToWatch(assignment, run, container);
   const ports = sortedPorts([...awaited, ...exposed, ...(assignment.watchedPorts ?? [])]);
   const { id: containerId, pid } = container;

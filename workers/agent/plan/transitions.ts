@@ -52,6 +52,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     attemptAtMs: nowMs,
     quickExits: run.quickExits,
     retriedAtMs,
+    ...((run.hasListenedBefore ?? run.status.isListening) && { hasListenedBefore: true }),
     ...(run.hasOpenedRequiredPorts && { hasOpenedRequiredPorts: true }),
   };
 }

@@ -64,6 +64,8 @@ export type TaskRun = {
   readonly hasPassedCheck?: true;
   /** The task has listened on its `requiredPorts`. Later attempts need not. */
   readonly hasOpenedRequiredPorts?: true;
+  /** An earlier attempt has listened on an exposed port. */
+  readonly hasListenedBefore?: true;
 };
 
 /** The details of an exited container that the planner needs to report the reason. */
