@@ -9,6 +9,7 @@ import { deploy } from "../api/serving.ts";
 import { runDashboard } from "../dashboard/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { submitDialog, expectText, navigate, terminalOf, visit } from "./chromium.ts";
+import { expectUsableAtAllSizes } from "./screenshots.ts";
 import { createShopOpener } from "./shop.ts";
 
 const openShop = createShopOpener();
@@ -241,4 +242,36 @@ test("the dashboard receives 1,000 new tasks without another request, shows only
   await page.getByLabel("Filter tasks").fill("s49.20");
   await expectText(main, /1 of 1030.*many_s49.20/);
   expect(asked).toEqual(["GET /v1/version", "GET /v1/watch"]);
+});
+
+test("a command in a remedy can be copied without the clipboard API, which plain HTTP lacks", async () => {
+  const { page, main, backend } = await openShop();
+  await navigate(page, "services/shop_web");
+  await submitDialog(main, "Show maintenance page");
+  backend.run(1_000);
+  await navigate(page, "");
+  await page.evaluate("delete Navigator.prototype.clipboard");
+  const command = "davit service maintenance off shop_web";
+  const notice = page.getByLabel("Problem of shop_web");
+  await expectText(notice.getByRole("code"), command);
+  await notice.getByRole("button", { name: "Copy command" }).click();
+  await expectText(notice, "Copied");
+  await expectUsableAtAllSizes(page, "copied-command");
+  await page.getByRole("searchbox").press("Control+v");
+  expect(await page.getByRole("searchbox").inputValue()).toBe(command);
+});
+
+test("on a phone the menu is folded, and folds again when a page is chosen", async () => {
+  const { page, main } = await openShop();
+  const [menu, button] = [page.getByLabel("Pages"), page.getByRole("button", { name: "Menu" })];
+  await menu.waitFor();
+  expect(await button.isVisible()).toBe(false);
+  await page.setViewportSize({ width: 375, height: 812 });
+  await menu.waitFor({ state: "hidden" });
+  await button.click();
+  await expectUsableAtAllSizes(page, "open-menu");
+  await page.setViewportSize({ width: 375, height: 812 });
+  await menu.getByRole("link", { name: "Nodes" }).click();
+  await expectText(main, "Docker");
+  await menu.waitFor({ state: "hidden" });
 });

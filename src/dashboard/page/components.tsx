@@ -9,6 +9,7 @@ import { displayName } from "../model/stacks.ts";
 import type { Status } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
 import { clusterStore, nowMs } from "./live.ts";
+import { RemedyText } from "./remedy.tsx";
 
 const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
   dateStyle: "medium",
@@ -187,7 +188,11 @@ export function FailureNotice({
           {hint && ` (${hint})`}
         </p>
       ))}
-      {failure.hint && <p>What to do: {failure.hint}</p>}
+      {failure.hint && (
+        <p>
+          What to do: <RemedyText remedy={failure.hint} />
+        </p>
+      )}
       {children}
     </div>
   );

@@ -1,7 +1,7 @@
 // Starts the dashboard: logs in, watches the cluster and renders the page that the URL names.
 
 import { type FunctionComponent, render, type VNode } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { displayName } from "../model/stacks.ts";
 import { Dialogs, toastStore } from "./dialog.tsx";
 import {
@@ -14,7 +14,6 @@ import {
   usageStore,
   versionStore,
 } from "./live.ts";
-import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
 import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components.tsx";
 import { IS_SERVED_BY_INGRESS, logIn, logOut } from "./socket.ts";
@@ -57,7 +56,7 @@ const MENU: Readonly<Record<string, readonly Page[]>> = {
     { path: "secrets", title: "Secrets", View: lazyPage(async () => (await import("./secrets.tsx")).Secrets) },
   ],
   "Set up": [
-    { path: "nodes", title: "Nodes", View: Nodes },
+    { path: "nodes", title: "Nodes", View: lazyPage(async () => (await import("./nodes.tsx")).Nodes) },
     {
       path: "certificates",
       title: "Certificates",
@@ -99,6 +98,21 @@ function renderMenu(current: Page | undefined): readonly VNode[] {
   ));
 }
 
+/** Only a narrow window shows the button, and hides the links until it is pressed. */
+function Menu({ current }: { readonly current: Page | undefined }): VNode {
+  const [isOpen, setIsOpen] = useState(false);
+  return (
+    <>
+      <button class="menu" aria-expanded={isOpen} onClick={() => setIsOpen(!isOpen)}>
+        Menu
+      </button>
+      <nav aria-label="Pages" onClick={() => setIsOpen(false)}>
+        {renderMenu(current)}
+      </nav>
+    </>
+  );
+}
+
 /**
  * Renders the menu and the current page. The bare `useStore(usageStore)` call re-renders the page whenever new usage
  * data arrives.
@@ -123,7 +137,7 @@ function App(): VNode {
           <img src="/icon.svg" alt="" width={24} height={24} />
           davit
         </b>
-        <nav aria-label="Pages">{cluster && renderMenu(page)}</nav>
+        {cluster && <Menu current={page} />}
         {cluster && (
           <span class="dim end">
             {actorName(caller?.name ?? "")}: {caller?.role}

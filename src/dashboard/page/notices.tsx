@@ -9,6 +9,7 @@ import { isPaused, problemTone, taskStatus } from "../model/status.ts";
 import { DialogActionButton } from "./dialog.tsx";
 import { mayChange } from "./live.ts";
 import { Bar, href, Link, useShowMore, RelativeTime } from "./components.tsx";
+import { RemedyText } from "./remedy.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
 import { callApi } from "./socket.ts";
 import { TaskLinks } from "./tasks.tsx";
@@ -97,7 +98,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
       )}
       {output && <pre>{output.trimEnd().split("\n").slice(-OUTPUT_LINES).join("\n")}</pre>}
       <p>
-        <b>What to do:</b> {problem.remedy}
+        <b>What to do:</b> <RemedyText remedy={problem.remedy} />
       </p>
       {logsHref && (
         <div class="row">

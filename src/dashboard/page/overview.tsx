@@ -8,7 +8,7 @@ import { type Cluster, problemsOf, sortedByName } from "../model/cluster.ts";
 import { displayName, groupServices, stackStatus } from "../model/stacks.ts";
 import { problemTone, serviceStatus, type Status } from "../model/status.ts";
 import { mayDeploy, nowMs, usageStore } from "./live.ts";
-import { NodeCards } from "./nodes.tsx";
+import { NodeCards } from "./node-cards.tsx";
 import { Notices } from "./notices.tsx";
 import {
   Badge,
