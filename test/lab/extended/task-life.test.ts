@@ -45,6 +45,22 @@ test.concurrent("an update may need over a minute to listen, and fails at its de
   expect([exitCode, stderr]).toEqual([6, expect.stringContaining("no progress for 20 s")]);
 });
 
+test.concurrent("only a server waits for the port of its image, although a worker has the same image", async () => {
+  const stack = new LabStack(cluster, "queue");
+  for (const VERSION of ["1", "2"]) {
+    const environment = { VERSION, API: "http://api:8080" };
+    const running = (...command: readonly string[]): ServiceText => ({ ...WEB, command, environment });
+    await stack.mustDeploy({
+      migrate: running("sleep", "2"),
+      worker: { ...running("sleep", "1000"), depends_on: { migrate: { condition: "service_completed_successfully" } } },
+      api: running("sh", "-c", "sleep 5; exec httpd -f -p 8080 -h /www"),
+    });
+  }
+  const events = (await davit("events", "--since", "1h", "--json")).split("\n");
+  const waits = events.flatMap((line) => /"queue_(\w+)\.1 on [^"]*waits until it listens/.exec(line)?.[1] ?? []);
+  expect(waits).toEqual(["api", "api"]);
+});
+
 test.concurrent("a replica keeps its host name over an exit, a stop, an update, a move and a removal", async () => {
   const stack = new LabStack(cluster, "named");
   const db = {
