@@ -14,6 +14,7 @@ import { measureLogSearch } from "./logs.ts";
 import { measureIngress } from "./ingress.ts";
 import { measureInit } from "./init.ts";
 import { measureJoins } from "./joins.ts";
+import { measureMemory } from "./memory.ts";
 import { measureNames } from "./names.ts";
 import { measurePackets } from "./packets.ts";
 import { measureIdle } from "./processes.ts";
@@ -22,11 +23,12 @@ import { measureRoutes } from "./routes.ts";
 import { measureLightWaking, measureScaling } from "./scaling.ts";
 import { measureHealing, measureReplicas } from "./services.ts";
 import { measureStandby } from "./standby.ts";
-import { measureAgainstSwarm } from "./swarm.ts";
+import { measureAgainstSwarm, measureRollouts } from "./swarm.ts";
 import { measureTakeover } from "./takeover.ts";
 import { measureBackups } from "./backups.ts";
 import { measureVolumes } from "./volumes.ts";
 import { measureWaking } from "./waking.ts";
+import { measureWorker } from "./worker.ts";
 import type { Row } from "./statistics.ts";
 import { measureUpdates } from "./updates.ts";
 
@@ -36,6 +38,9 @@ type Benchmark = (lab: Lab, runs: number) => Promise<readonly Row[]>;
 
 export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   replicas: inCluster(measureReplicas),
+  rollouts: inCluster(measureRollouts),
+  worker: inCluster(measureWorker, 1),
+  memory: measureMemory,
   idle: inCluster(measureIdle),
   "idle-ten": inCluster(measureIdle, 10),
   api: inCluster(measureApi),

@@ -1,5 +1,5 @@
 // Measures a node's ingress with wrk over HTTPS: GET, POST and overload. Traefik and Caddy run on the same host, with
-// the same certificate and the same function behind them.
+// the same CPU weight, the same certificate and the same function behind them.
 
 import { mkdtempSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -65,11 +65,12 @@ async function startPeers(lab: Lab): Promise<void> {
   await lab.copy(await condaProgram("traefik"), NODE, "/root/traefik");
   await lab.run("local-apt", NODE);
   await lab.on(NODE, "cd /root && apt-get -qq update && apt-get -qq download caddy && dpkg -x caddy_*.deb caddy");
+  const weight = await lab.on(NODE, "systemctl show -p CPUWeight davit-ingress");
   for (const command of [
     `/root/traefik --global.checknewversion=false --entrypoints.web.address=:${PORTS.Traefik} --providers.file.filename=/root/routes.yml`,
     "/root/caddy/usr/bin/caddy run --config /root/Caddyfile",
   ])
-    await lab.on(NODE, `systemd-run -q -E HOME=/root -p LimitNOFILE=65536 ${command}`);
+    await lab.on(NODE, `systemd-run -q -E HOME=/root -p LimitNOFILE=65536 -p ${weight} ${command}`);
 }
 
 async function measureRate(lab: Lab, method: Method, runs: number): Promise<Row> {

@@ -24,14 +24,14 @@ export const SECTIONS: readonly Section[] = [
   },
   {
     title: "Hosts and tasks",
-    benchmarks: ["init", "joins", "replicas", "healing", "restore"],
+    benchmarks: ["init", "joins", "replicas", "rollouts", "worker", "healing", "restore"],
     method: "Processor times are those of the 30 replicas, beside those of the engines alone.",
   },
   {
     title: "Network",
     benchmarks: ["ingress", "packets", "routes", "names", "waking", "updates"],
-    method: `For the ingress, wrk keeps 32 HTTPS connections to a small function, and the proxies take turns on one host. For
-service addresses and the published port, client and server share one core.`,
+    method: `For the ingress, wrk keeps 32 HTTPS connections to a small function, and the proxies take turns on one host, with the
+same CPU weight. For service addresses and the published port, client and server share one core.`,
   },
   {
     title: "Functions",
@@ -51,8 +51,9 @@ service addresses and the published port, client and server share one core.`,
   },
   {
     title: "Idle",
-    benchmarks: ["idle", "idle-ten"],
-    method: "Each run lasts 100 s. Memory is resident memory; more than half of it is pages of the program's file.",
+    benchmarks: ["memory", "idle", "idle-ten"],
+    method:
+      "The single host serves one site. In the other rows, each run lasts 100 s, and memory is resident memory.\nMore than half of it is pages of the program's file.",
   },
   {
     title: "Edge nodes",

@@ -22,7 +22,7 @@ type Orchestrator = {
 
 type Measurement = {
   readonly what: string;
-  /** Upper limit for davit's median divided by Swarm's. */
+  /** Upper limit for davit's median divided by the one that it is compared with. */
   readonly maxRatio: number;
   readonly run: (contender: Orchestrator, engines: readonly DirectEngine[]) => Promise<number>;
   readonly floor?: (engines: readonly DirectEngine[]) => Promise<number>;
@@ -40,12 +40,45 @@ const PLAIN_NETWORK = "floor";
 /** Long enough for an orchestrator or an engine to start 30 tasks on a busy machine. */
 const WAIT_TIMEOUT_MS = 300_000;
 
-/** Runs alternate, so that a change in the machine's speed affects both orchestrators. */
-export async function measureAgainstSwarm(cluster: Cluster, runs: number): Promise<readonly Row[]> {
+/** Upper limits for davit's median divided by that of the engines alone. */
+const MAX_RATIOS_TO_ENGINES = { "start-first": 1.2, "stop-first": 1.4 } as const;
+
+/** Pulls the images and creates the baseline's network. Returns a function that names the images. */
+async function prepareHosts(cluster: Cluster): Promise<(tag: Tag) => string> {
   const image = (tag: Tag): string => `${cluster.lab.registry}/web:${tag}`;
   for (const tag of ["v1", "v2"] as const)
     await Promise.all(cluster.nodes.map((node) => cluster.lab.on(node, `docker pull -q ${image(tag)}`)));
   await Promise.all(cluster.nodes.map((node) => cluster.lab.on(node, `docker network create ${PLAIN_NETWORK}`)));
+  return image;
+}
+
+/** Measures the two updates beside the engines alone, without Swarm. */
+export async function measureRollouts(cluster: Cluster, runs: number): Promise<readonly Row[]> {
+  const image = await prepareHosts(cluster);
+  const contender = davitOn(cluster, image);
+  const rows: Row[] = [];
+  for (const order of ["start-first", "stop-first"] as const) {
+    const measurement = update(order, MAX_RATIOS_TO_ENGINES[order], image);
+    const { davit, floor } = emptyTimes();
+    for (let run = 0; run < runs; run++) {
+      davit.push(await withEngines(cluster, (engines) => measurement.run(contender, engines)));
+      floor.push(await withEngines(cluster, measurement.floor));
+    }
+    const ratio = median(davit) / median(floor);
+    rows.push({
+      what: measurement.what,
+      davit: `${formatWithRange(davit)} (× ${ratio.toFixed(2)})`,
+      floor: `engines alone ${formatWithRange(floor)}`,
+      target: `≤ ${measurement.maxRatio} × the engines alone`,
+      holds: ratio <= measurement.maxRatio,
+    });
+  }
+  return rows;
+}
+
+/** Runs alternate, so that a change in the machine's speed affects both orchestrators. */
+export async function measureAgainstSwarm(cluster: Cluster, runs: number): Promise<readonly Row[]> {
+  const image = await prepareHosts(cluster);
   const contenders = { davit: davitOn(cluster, image), swarm: swarmOn(cluster, image) };
   const measurements = [
     creation(6, 0.5, image("v1")),
@@ -120,7 +153,7 @@ function creation(replicas: number, maxRatio: number, image: string): Measuremen
   };
 }
 
-function update(order: Order, maxRatio: number, image: (tag: Tag) => string): Measurement {
+function update(order: Order, maxRatio: number, image: (tag: Tag) => string): Required<Measurement> {
   return {
     what: `rolling update of ${UPDATE_REPLICAS} tasks, ${order}`,
     maxRatio,
