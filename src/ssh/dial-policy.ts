@@ -2,15 +2,16 @@
 // (dial-rules.ts), however often and from however many places they are requested. It also limits concurrent handshakes:
 // sshd drops connections if too many run at once (MaxStartups 10:30:100), and newer versions penalise the source address.
 
+import { setTimeout as delay } from "node:timers/promises";
 import { kindOf } from "../core/model/errors.ts";
 import { RateLimitError } from "../ports/rate-limit.ts";
 import {
   afterAcceptance,
   afterRefusal,
+  dialDelayMs,
   type DialHistory,
   type Failures,
   isRecent,
-  nextDialAtMs,
   remainingLimitMs,
 } from "./dial-rules.ts";
 import { permanentLoginFailure } from "./permanent-login-failures.ts";
@@ -48,8 +49,14 @@ export class DialPolicy {
   readonly #failuresByLogin = new Map<string, Failures & { readonly error: unknown }>();
   readonly #histories: DialHistories;
   readonly #nowMs: () => number;
+  readonly #sleep: (delayMs: number) => Promise<void>;
 
-  constructor(histories: DialHistories = new Map(), nowMs: () => number = Date.now) {
+  constructor(
+    histories: DialHistories = new Map(),
+    nowMs: () => number = Date.now,
+    sleep: (delayMs: number) => Promise<void> = delay,
+  ) {
+    this.#sleep = sleep;
     this.#histories = histories;
     this.#nowMs = nowMs;
   }
@@ -61,7 +68,8 @@ export class DialPolicy {
     // Another user or another expected host key may succeed where this login fails.
     const login = JSON.stringify([server, target.user, isForUser || hostKeyRule]);
     if (isForUser) this.#checkLimit(server);
-    const earlierFailureCount = this.#takeTurn(login);
+    const { earlierFailureCount, delayMs } = this.#takeTurn(login);
+    if (delayMs > 0) await this.#sleep(delayMs);
     try {
       const result = await open();
       this.#record(server, afterAcceptance);
@@ -80,16 +88,17 @@ export class DialPolicy {
     }
   }
 
-  /** Returns the number of failures so far. Makes other callers wait for this attempt. */
-  #takeTurn(login: string): number {
+  /** Makes other callers wait for this attempt. */
+  #takeTurn(login: string): { readonly earlierFailureCount: number; readonly delayMs: number } {
     const nowMs = this.#nowMs();
     for (const [key, { lastAtMs }] of this.#failuresByLogin)
       if (!isRecent(lastAtMs, nowMs)) this.#failuresByLogin.delete(key);
     const failures = this.#failuresByLogin.get(login);
-    if (failures === undefined) return 0;
-    if (nowMs < nextDialAtMs(failures)) throw failures.error;
+    if (failures === undefined) return { earlierFailureCount: 0, delayMs: 0 };
+    const delayMs = dialDelayMs(failures, nowMs);
+    if (delayMs === undefined) throw failures.error;
     this.#failuresByLogin.set(login, { ...failures, count: failures.count + 1, lastAtMs: nowMs });
-    return failures.count;
+    return { earlierFailureCount: failures.count, delayMs };
   }
 
   #record(server: string, update: typeof afterRefusal): void {

@@ -8,14 +8,19 @@ export const RATE_WINDOW_MS = 30_000;
 const QUICK_DELAYS_MS: readonly number[] = [0, 1_000, 2_000, 2_000, 2_000, 2_000, 2_000, 2_000, 2_000];
 /** At this pace, the limit counts two refused connections and the new one, which makes five. */
 const SLOW_DELAY_MS = 11_000;
+/** A session retries after 7.5 s at the earliest by then. If it were sent away, it would lose a whole retry. */
+const MAX_WAIT_MS = 3_500;
 /** Fewer than five, because the limit also counts the connections of other programs, such as the user's own ssh. */
 const MIN_CONNECTIONS_FOR_LIMIT = 3;
 
 /** The attempts in a row that a host has turned away. */
 export type Failures = { readonly count: number; readonly lastAtMs: number };
 
-export function nextDialAtMs({ count, lastAtMs }: Failures): number {
-  return lastAtMs + (QUICK_DELAYS_MS[count - 1] ?? SLOW_DELAY_MS);
+/** Returns how long a caller waits before it dials, or undefined if it must ask again later. */
+export function dialDelayMs({ count, lastAtMs }: Failures, nowMs: number): number | undefined {
+  const quickDelayMs = QUICK_DELAYS_MS[count - 1];
+  const delayMs = Math.max(0, lastAtMs + (quickDelayMs ?? SLOW_DELAY_MS) - nowMs);
+  return delayMs <= (quickDelayMs === undefined ? MAX_WAIT_MS : 0) ? delayMs : undefined;
 }
 
 /** When a server has accepted this machine's connections, and when its rate limit has refused one. */

@@ -10,6 +10,7 @@ import { remainingLimitMs } from "../../src/ssh/dial-rules.ts";
 import { type Dial, DialPolicy } from "../../src/ssh/dial-policy.ts";
 import { userDialHistories } from "../../src/ssh/dial-history-file.ts";
 import { createClient } from "../../src/client/client.ts";
+import { reconnectDelayMs } from "../../src/ssh/reconnect.ts";
 
 const target = { user: "davit", host: "n2", port: 22 };
 const REFUSED = new ConnectError(target, "refused", { cause: new Error("connect ECONNREFUSED") });
@@ -27,7 +28,11 @@ function hostWith({ isLimited = true, failsUntilMs = 0, failure = REFUSED }) {
     if (host.nowMs < failsUntilMs) throw failure;
     return true;
   };
-  const policy = new DialPolicy(new Map(), () => host.nowMs);
+  const policy = new DialPolicy(
+    new Map(),
+    () => host.nowMs,
+    (delayMs) => Promise.resolve().then(() => void (host.nowMs += delayMs)),
+  );
   const dial = (changes: Partial<Dial> = {}) =>
     policy.dial(
       { target, through: undefined, hostKeyRule: { kind: "pinned", hostKey: "a" }, isForUser: false, ...changes },
@@ -50,6 +55,15 @@ test("callers that never stop trying get past a rate limit, however long the SSH
 test("a host that boots is reached within two seconds of its SSH server", async () => {
   for (let failsUntilMs = 0; failsUntilMs <= 15_000; failsUntilMs += 500)
     expect(await hostWith({ isLimited: false, failsUntilMs }).insist()).toBeLessThanOrEqual(failsUntilMs + 2_000);
+});
+
+test("a session that retries at its shortest slow delay loses no attempt", async () => {
+  const { host, dial, insist } = hostWith({ isLimited: false, failsUntilMs: Infinity });
+  await insist(16_000);
+  const lastMs = host.attemptsMs.at(-1) ?? 0;
+  host.nowMs = lastMs + reconnectDelayMs(100, 0);
+  await expect(dial()).rejects.toBe(REFUSED);
+  expect(host.attemptsMs.at(-1)).toBe(lastMs + 11_000);
 });
 
 test("a host that has not answered is dialled again at once", async () => {
