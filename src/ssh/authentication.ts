@@ -4,15 +4,18 @@ import type { AnyAuthMethod, AuthHandlerMiddleware, Client } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ConnectError } from "./connect-error.ts";
 import { collectOffers, type KeyOffer, labelOf } from "./keys/offers.ts";
-import { SingleKeyAgent, withoutLoginTimeout } from "./keys/signed-login.ts";
+import { isOpenSshServer, SingleKeyAgent, withoutLoginTimeout } from "./keys/signed-login.ts";
 import type { Credentials, SshTarget } from "./target.ts";
 
 export type Login = {
   readonly target: SshTarget;
   readonly credentials: Credentials;
-  /** Replaces the keys of `credentials`. With these, a login without any key is tried first, as ssh does. */
+  /** Replaces the keys of `credentials`. With these, a login without any key is tried too, as ssh does. */
   readonly offers?: AsyncIterator<KeyOffer, undefined>;
 };
+
+/** By default, OpenSSH ends the connection at the sixth failure, which would hide why the keys have failed. */
+const MAX_FAILURES = 5;
 
 type Offers = AsyncIterator<KeyOffer, undefined> | Iterator<KeyOffer, undefined>;
 
@@ -30,6 +33,7 @@ class Authentication {
   /** A better explanation than that the server accepts none of the keys. */
   #cause: DavitError | undefined;
   #signing: KeyOffer | undefined;
+  #hasTriedWithoutKey = false;
 
   constructor(client: Client, login: Login, offers: Offers, timeoutMs: number) {
     this.#client = client;
@@ -58,9 +62,13 @@ class Authentication {
   async #nextMethod(methodsLeft: readonly string[] | null): Promise<AnyAuthMethod | undefined> {
     const { target, credentials, offers } = this.#login;
     const username = target.user;
-    if (methodsLeft === null && offers !== undefined) return { type: "none", username };
+    const mayTryWithoutKey = offers !== undefined && !this.#hasTriedWithoutKey && this.#offered.length < MAX_FAILURES;
+    const withoutKey = (): AnyAuthMethod => ((this.#hasTriedWithoutKey = true), { type: "none", username });
+    // Tailscale needs no key. OpenSSH nearly always does, so there this attempt comes last, which saves a round trip.
+    if (mayTryWithoutKey && !isOpenSshServer(this.#client)) return withoutKey();
     if (methodsLeft?.includes("publickey") === false) throw otherMethodError(target, methodsLeft.join(" or "));
     const { value: offer } = await this.#offers.next();
+    if (offer === undefined && mayTryWithoutKey) return withoutKey();
     // This rejects with the reason why there is no key.
     if (offer === undefined && this.#offered.length === 0) await collectOffers(target, credentials);
     if (offer === undefined) return undefined;

@@ -10,6 +10,7 @@ import { Semaphore } from "./semaphore.ts";
 import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
 import { waitingForFreeSession } from "./session-limit.ts";
+import { withSpareStreams } from "./spare-streams.ts";
 import { formatTarget } from "./target.ts";
 
 /** The argument of `davit agent dial` for each socket. */
@@ -58,12 +59,14 @@ export async function dialSocket(connection: Connection, path: string): Promise<
 export function socketDialer(connection: Connection, path: string): () => Promise<Duplex> {
   const command = quoteArgv([AGENT_BINARY, "agent", "dial", path, DIAL_GREETING]);
   const byCommand = waitingForFreeSession(() => execGreeted(connection, command, DIAL_GREETING));
-  return () =>
+  const open = (): Promise<Duplex> =>
     dialSocket(connection, path).catch((error: unknown) =>
       connectionsWithWorkingForwarding.has(connection)
         ? Promise.reject(error)
         : byCommand().catch(() => Promise.reject(error)),
     );
+  // A spare stream is never a session, because sshd allows only a few of those.
+  return withSpareStreams(open, () => forwardTo(connection, path));
 }
 
 /** Runs a command that relays a stream. Resolves once it has printed `greeting`, so nothing is sent to one that fails. */

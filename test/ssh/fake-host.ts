@@ -17,6 +17,7 @@ export type FakeHostOptions = {
   readonly authorized: readonly string[];
   /** "none" lets everybody in, as Tailscale SSH does within its network. "password" accepts no key. */
   readonly loginMethod?: "none" | "password";
+  readonly software?: string;
   readonly allowsSocketForwarding?: boolean;
   /** Never answers a request for a socket stream, like an sshd that is still setting up the session. */
   readonly ignoresSocketRequests?: boolean;
@@ -59,7 +60,10 @@ export async function startFakeHost(options: FakeHostOptions): Promise<FakeHost>
     });
   };
   const server = new Server(
-    { hostKeys: [key.privateKey], ident: options.loginMethod === "none" ? "Tailscale" : "OpenSSH_9.2" },
+    {
+      hostKeys: [key.privateKey],
+      ident: options.software ?? (options.loginMethod === "none" ? "Tailscale" : "OpenSSH_9.2"),
+    },
     serve,
   );
   servers.add(server);
@@ -89,7 +93,7 @@ export function credentialsOf(...keys: readonly SshKeyPair[]): Credentials {
 
 function authenticate(client: ServerConnection, options: FakeHostOptions, keysTried: string[]): void {
   client.on("authentication", (context) => {
-    if (options.loginMethod === "none") return context.accept();
+    if (options.loginMethod === "none" && context.method === "none") return context.accept();
     if (options.loginMethod === "password") return context.reject(["password"]);
     if (context.method !== "publickey") return context.reject(["publickey"]);
     const offered = `${context.key.algo} ${context.key.data.toString("base64")}`;

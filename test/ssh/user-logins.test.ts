@@ -111,6 +111,16 @@ test("a server that needs no key lets a user in who has none", async () => {
   expect((await userLoginsOf({}).connect(routeTo(host), ANY_HOST)).hostKey).toBe(host.hostKey);
 });
 
+test.each([
+  ["OpenSSH_9.2", 1],
+  ["Tailscale", 0],
+])("%s is offered %i keys before a login without a key", async (software, count) => {
+  createKey("key");
+  const host = await hostFor("", { loginMethod: "none", software });
+  await userLoginsOf({}).connect(routeTo(host, "IdentityFile ~/key"), ANY_HOST);
+  expect(host.keysTried).toHaveLength(count);
+});
+
 test("a socket is reached through a server that is not OpenSSH, and a missing one fails before anything is sent", async () => {
   const host = await hostFor("", { loginMethod: "none", onCommand: () => "" });
   const dial = socketDialer(await userLoginsOf({}).connect(routeTo(host), ANY_HOST), join(home, "socket"));

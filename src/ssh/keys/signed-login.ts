@@ -7,6 +7,7 @@ import type { RsaHash, SigningKey } from "./agent-protocol.ts";
 import { encodeStrings, skipStrings, typeOfKey } from "./wire.ts";
 
 type ClientInternals = {
+  readonly _remoteVer: string;
   readonly _readyTimeout: ReturnType<typeof setTimeout>;
   readonly _protocol: {
     readonly _authsQueue: string[];
@@ -15,6 +16,11 @@ type ClientInternals = {
     };
   };
 };
+
+export function isOpenSshServer(client: Client): boolean {
+  const { _remoteVer: software } = client as Client & ClientInternals;
+  return software.startsWith("OpenSSH");
+}
 
 export function signWithPrivateKey(key: ParsedKey, data: Buffer, hash: RsaHash | undefined): Buffer {
   const algorithm = hash === undefined ? key.type : hash.replace("sha", "rsa-sha2-");
