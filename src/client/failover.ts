@@ -1,45 +1,56 @@
 // Sends each request to one of several addresses, which belong to a primary coordinator and its standby. A health check
-// first finds an address that has a primary, so that a dead machine never gets the request. A read request that gets no
-// answer is repeated. A write is repeated only if the answer says that nothing was done.
+// finds an address that has a primary, so that no request waits for a dead machine. A read request that gets no answer
+// is repeated. A write is repeated only if the answer says that nothing was done.
 
-import type { HealthView } from "../contract/system.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError } from "../core/model/errors.ts";
+import { Addresses, type Choice, type FailoverOptions, hasNoPrimary } from "./addresses.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { ApiRequest, Transport } from "./transport.ts";
-import { RateLimitError } from "../ports/rate-limit.ts";
-
-export type FailoverOptions = {
-  readonly nowMs: () => number;
-  /** Resolves after the delay, or when the signal aborts. */
-  readonly pause: (delayMs: number, signal: AbortSignal | undefined) => Promise<void>;
-  /** Called with a message for the user when a request begins to wait for a primary. */
-  readonly onWait?: ((message: string) => void) | undefined;
-};
 
 /** How long a request is repeated. If the primary's disk hangs, the standby takes over after about 7 s. */
 const RETRY_TIMEOUT_MS = 15_000;
 const RETRY_DELAY_MS = 500;
-/** How long to wait for the health check of one address before the next address is checked too. */
-const NEXT_ADDRESS_DELAY_MS = 1_000;
-const HEALTH_CHECK = { method: "GET", path: "/v1/health" } as const;
 
 /** The first transport is preferred, until another one has answered in its place. */
 export function createFailoverTransport(transports: readonly Transport[], options: FailoverOptions): Transport {
-  let order = transports;
-  const choose = async (): Promise<Choice> => {
-    const choice = await findBestTransport(order, options);
-    order = [choice.transport, ...order.filter((other) => other !== choice.transport)];
-    return choice;
-  };
+  const addresses = new Addresses(transports, options);
   const send = <Result>(call: ApiRequest, isRead: boolean, run: (transport: Transport) => Promise<Result>) =>
-    repeat(options, call, isRead, choose, run);
+    repeat(
+      options,
+      call,
+      isRead,
+      () => addresses.chooseUnlessRecent(),
+      (transport) => addresses.watch(run(transport)),
+    );
   return {
-    json: (call) => send(call, call.method === "GET", (transport) => transport.json(call)),
+    json: (call) =>
+      call.method === "GET"
+        ? readBesideCheck(addresses, call, options)
+        : send(call, false, (transport) => transport.json(call)),
     bytes: (call) => send(call, call.method === "GET", (transport) => transport.bytes(call)),
     stream: (call) => send(call, call.method === "GET", (transport) => transport.stream(call)),
     // A WebSocket upgrade uses GET, but counts as a write, because it starts a command in a container.
     upgrade: (call) => send(call, false, (transport) => transport.upgrade(call)),
   };
+}
+
+/** Asks the preferred address while it is being checked. Its answer counts only if the check chooses that address. */
+async function readBesideCheck(addresses: Addresses, call: ApiRequest, options: FailoverOptions): Promise<unknown> {
+  const { preferred } = addresses;
+  const unneeded = new AbortController();
+  const signal = AbortSignal.any([unneeded.signal, ...(call.signal === undefined ? [] : [call.signal])]);
+  let early = preferred?.json({ ...call, signal });
+  early?.catch(() => undefined);
+  const read = (transport: Transport): Promise<unknown> => {
+    const answer = transport === preferred ? early : undefined;
+    early = undefined;
+    return addresses.watch(answer ?? transport.json(call));
+  };
+  try {
+    return await repeat(options, call, true, () => addresses.choose(), read);
+  } finally {
+    unneeded.abort();
+  }
 }
 
 async function repeat<Result>(
@@ -74,85 +85,6 @@ async function repeat<Result>(
     }
     await pause(RETRY_DELAY_MS, call.signal);
   }
-}
-
-/** `noPrimaryError` is set if the coordinator behind `transport` answers, but has no primary. */
-type Choice = {
-  readonly transport: Transport;
-  readonly noPrimaryError?: unknown;
-  /** Set if another address, which may have the primary, could not be asked yet. */
-  readonly limit?: RateLimitError | undefined;
-};
-
-/**
- * Resolves with the first transport that has a primary, or else with any transport that answers. A coordinator whose
- * cluster has no nodes is the last choice, because a coordinator that has lost its data starts a new, empty cluster.
- */
-async function findBestTransport(transports: readonly Transport[], { pause }: FailoverOptions): Promise<Choice> {
-  const abort = new AbortController();
-  const { signal } = abort;
-  // Resolves when the next address may be checked: after the previous check has failed, or after a delay.
-  let nextCheckMayStart: Promise<unknown> = Promise.resolve();
-  const errors: unknown[] = [];
-  const withoutNodes = new Set<Transport>();
-  const checkHealth = async (transport: Transport): Promise<void> => {
-    signal.throwIfAborted();
-    // Older coordinators omit `hasNodes`.
-    const { hasNodes } = (await transport.json({ ...HEALTH_CHECK, signal })) as Partial<HealthView>;
-    if (hasNodes !== false) return;
-    withoutNodes.add(transport);
-    throw new DavitError("unavailable", "the cluster has no nodes");
-  };
-  const choices = transports.map(async (transport): Promise<Choice> => {
-    const thisCheckMayStart = nextCheckMayStart;
-    const check = thisCheckMayStart.then(() => checkHealth(transport));
-    nextCheckMayStart = thisCheckMayStart.then(() =>
-      Promise.race([whenRejected(check), pause(NEXT_ADDRESS_DELAY_MS, signal)]),
-    );
-    try {
-      await check;
-      return { transport };
-    } catch (error) {
-      errors.push(error);
-      if (!hasNoPrimary(error)) throw error;
-      await pause(NEXT_ADDRESS_DELAY_MS, signal);
-      return { transport, noPrimaryError: error, limit: limitAmong(errors) };
-    }
-  });
-  try {
-    return await Promise.any(choices);
-  } catch (cause) {
-    const transport = transports.find((each) => withoutNodes.has(each));
-    if (transport !== undefined) return { transport };
-    throw limitAmong(errors) ?? noAnswerError((cause as AggregateError).errors);
-  } finally {
-    abort.abort();
-  }
-}
-
-/** Returns the rate limit that ends first. */
-function limitAmong(errors: readonly unknown[]): RateLimitError | undefined {
-  return errors.filter((error) => error instanceof RateLimitError).toSorted((a, b) => a.waitMs - b.waitMs)[0];
-}
-
-/** A host that answers but admits no login has its own advice, which helps more than a look at the coordinator. */
-function noAnswerError(errors: readonly unknown[]): DavitError {
-  const loginError = errors
-    .filter((error) => error instanceof DavitError)
-    .find(({ code, kind }) => code === "ssh_failed" && kind !== "host_unreachable");
-  const keyDetails = loginError?.details.filter(({ where }) => where !== "known_hosts") ?? [];
-  return new DavitError("unavailable", "no coordinator answers at any of the addresses", {
-    details: [...errors.map((error) => ({ message: reasonOf(error) })), ...keyDetails],
-    hint: loginError?.hint ?? "check the addresses, and that davit.service runs on these machines",
-  });
-}
-
-function whenRejected(promise: Promise<unknown>): Promise<void> {
-  return new Promise((resolve) => void promise.catch(() => resolve()));
-}
-
-function hasNoPrimary(error: unknown): boolean {
-  return error instanceof DavitError && error.kind === "no_primary";
 }
 
 function unknownOutcomeError(cause: DavitError): DavitError {

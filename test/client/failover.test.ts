@@ -65,7 +65,7 @@ function failover(targets: readonly ClientTarget[], isFirstSlow = false) {
       onWait: (message) => void waits.push(message),
     },
   );
-  return { transport, waits };
+  return { transport, waits, advance: (delayMs: number) => void (nowMs += delayMs) };
 }
 
 test("a client with two addresses reads and writes through the second if nothing listens at the first", async () => {
@@ -81,6 +81,25 @@ test("a client sends no writes to a coordinator that has lost its data and start
   const client = createClient([empty, real].map(({ socketPath }) => ({ kind: "socket", socketPath })));
   await client("POST /v1/tokens", { body: { name: "ci", role: "viewer" } });
   expect([await empty.client("GET /v1/tokens"), await real.client("GET /v1/tokens")]).toMatchObject([[], [{}]]);
+});
+
+test("reads that start together and the write after them share one health check, and a later write has its own", async () => {
+  let checkCount = 0;
+  const member = await startMember((isHealthCheck) => ((checkCount += Number(isHealthCheck)), "ok"));
+  const { transport, advance } = failover([member.target, GONE]);
+  await Promise.all([transport.json(READ), transport.json(READ)]);
+  await transport.json(WRITE);
+  expect([checkCount, member.requests.length]).toEqual([1, 3]);
+  advance(500);
+  await transport.json(WRITE);
+  expect(checkCount).toBe(2);
+});
+
+test("the answer to a read does not count if its coordinator fails the health check", async () => {
+  const [empty, real] = [await serve(), await serve()];
+  real.backend.model.node("n1");
+  const client = createClient([empty, real].map(({ socketPath }) => ({ kind: "socket", socketPath })));
+  expect(await client("GET /v1/nodes")).toMatchObject([{ name: "n1" }]);
 });
 
 test("a write is not sent to a machine that does not answer the health check", async () => {
@@ -110,9 +129,9 @@ test("a write or a command without an answer is not repeated, and the error says
 test("the client does not retry a request on the other coordinator after the primary has answered with an error or an upload has begun", async () => {
   const upload = { ...WRITE, archive: Readable.from([Buffer.from("data")]) };
   for (const [request, reply] of [[READ, "refusal"] as const, [upload, "no_primary"] as const]) {
-    const [first, second] = [await startDyingMember(reply), await startMember(() => "ok")];
+    const [first, second] = [await startMember((isCheck) => (isCheck ? "ok" : reply)), await startMember(() => "ok")];
     await expect(failover([first.target, second.target]).transport.json(request)).rejects.toThrow(reply);
-    expect(second.requests).toEqual([]);
+    expect([first.requests.length, second.requests]).toEqual([1, []]);
   }
 });
 
