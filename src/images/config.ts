@@ -5,7 +5,7 @@ import { blobsOf, DIGEST_PATTERN, type ImageBlob, type ImageContent, MAX_LAYERS 
 import { type ByteStream, readAsText } from "./streams.ts";
 
 /** The maximum size of a manifest or configuration. Registries have the same limit for manifests. */
-const MAX_JSON_BYTES = 4 * 1024 * 1024;
+export const MAX_JSON_BYTES = 4 * 1024 * 1024;
 
 /** Provides blobs by digest, from an unpacked archive or the coordinator's blob store. */
 export type BlobSource = {

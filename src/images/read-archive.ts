@@ -2,13 +2,13 @@
 // decompressed into one temporary file and looked up by digest, so no name in the archive is ever used as a path. The
 // file is unlinked immediately, so it disappears even if the process crashes.
 
-import { createHash } from "node:crypto";
+import { createHash, type Hash } from "node:crypto";
 import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type ImageBlob, type ImageContent, MAX_IMAGE_BYTES } from "../core/model/image.ts";
-import { type BlobSource, jsonField, readImageContent, readJson } from "./config.ts";
-import { type ByteStream, decompressed, readRange } from "./streams.ts";
+import { type BlobSource, jsonField, MAX_JSON_BYTES, readImageContent, readJson } from "./config.ts";
+import { type ByteStream, decompressed, isCompressed, MAGIC_LENGTH, readRange } from "./streams.ts";
 import { tarEntries } from "./tar-entries.ts";
 
 /** The maximum number of entries in an archive. Older engines write four entries for each layer. */
@@ -16,18 +16,27 @@ const MAX_ENTRIES = 20_000;
 /** Limit for the manifests in one archive, including those of other platforms. */
 const MAX_MANIFESTS = 1_000;
 
+/** Larger entries can only be layers. */
+const MAX_SMALL_ENTRY_BYTES = MAX_JSON_BYTES;
+
+/** Returns those of the layers' digests that the caller will read. */
+export type SelectNeeded = (digests: readonly string[]) => Promise<readonly string[]>;
+type Range = { readonly start: number; readonly sizeBytes: number };
+
 export type ArchivedImage = ImageContent & { readonly names: readonly string[] };
 export type Archive = BlobSource &
   AsyncDisposable & { readonly images: readonly ArchivedImage[]; read(blob: ImageBlob, offset: number): ByteStream };
 
 /**
  * Unpacks an archive into a temporary file in `folder`. Throws `invalid_input`, `too_large`, `storage_failed`, or a
- * DavitError from `bytes`.
+ * DavitError from `bytes`. Large layers that `selectNeeded` leaves out are neither decompressed nor hashed, so their
+ * size and content are those in the archive.
  */
-export async function readArchive(bytes: ByteStream, folder: string): Promise<Archive> {
+export async function readArchive(bytes: ByteStream, folder: string, selectNeeded?: SelectNeeded): Promise<Archive> {
   const files = new UnpackedFiles(await openTemporaryFile(folder), folder);
   try {
-    await unpack(bytes, files);
+    const layers = await unpack(bytes, files, selectNeeded === undefined ? Infinity : MAX_SMALL_ENTRY_BYTES);
+    if (selectNeeded !== undefined && layers.size > 0) await addLayers(files, layers, selectNeeded);
     return Object.assign(files, { images: await readImages(files) });
   } catch (cause) {
     await files[Symbol.asyncDispose]();
@@ -53,10 +62,12 @@ function writeError(folder: string, cause: unknown): DavitError {
 
 class UnpackedFiles implements BlobSource {
   readonly digestByName = new Map<string, string>();
-  readonly #ranges = new Map<string, { readonly start: number; readonly sizeBytes: number }>();
+  readonly #ranges = new Map<string, Range>();
   readonly #file: FileHandle;
   readonly #folder: string;
   #end = 0;
+  /** The bytes of compressed layers that have also been stored decompressed. */
+  #replacedBytes = 0;
 
   constructor(file: FileHandle, folder: string) {
     this.#file = file;
@@ -64,18 +75,38 @@ class UnpackedFiles implements BlobSource {
   }
 
   async add(name: string, bytes: ByteStream): Promise<void> {
-    const start = this.#end;
     const hash = createHash("sha256");
+    const range = await this.append(bytes, hash);
+    this.register(name, `sha256:${hash.digest("hex")}`, range);
+  }
+
+  /** Like `add`, for bytes that `append` has stored. */
+  async addStored(name: string, range: Range): Promise<void> {
+    const read = (length: number): ByteStream => readRange(this.#file, range.start, range.start + length);
+    if (isCompressed(Buffer.concat(await Array.fromAsync(read(MAGIC_LENGTH))))) {
+      this.#replacedBytes += range.sizeBytes;
+      return await this.add(name, decompressed(read(range.sizeBytes)));
+    }
+    const hash = createHash("sha256");
+    for await (const chunk of read(range.sizeBytes)) hash.update(chunk);
+    this.register(name, `sha256:${hash.digest("hex")}`, range);
+  }
+
+  async append(bytes: ByteStream, hash?: Hash): Promise<Range> {
+    const start = this.#end;
     for await (const chunk of bytes) {
       this.#end += chunk.length;
-      if (this.#end > MAX_IMAGE_BYTES)
+      if (this.#end - this.#replacedBytes > MAX_IMAGE_BYTES)
         throw new DavitError("too_large", `it is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
-      hash.update(chunk);
+      hash?.update(chunk);
       await this.#file.appendFile(chunk).catch((cause: unknown) => Promise.reject(writeError(this.#folder, cause)));
     }
-    const digest = `sha256:${hash.digest("hex")}`;
+    return { start, sizeBytes: this.#end - start };
+  }
+
+  register(name: string, digest: string, range: Range): void {
     this.digestByName.set(posix.normalize(name), digest);
-    this.#ranges.set(digest, { start, sizeBytes: this.#end - start });
+    this.#ranges.set(digest, range);
   }
 
   async sizeOf(digest: string): Promise<number | undefined> {
@@ -92,17 +123,52 @@ class UnpackedFiles implements BlobSource {
   }
 }
 
-async function unpack(bytes: ByteStream, files: UnpackedFiles): Promise<void> {
+/** Entries above `maxAddedBytes` are only stored, and returned by name. */
+async function unpack(
+  bytes: ByteStream,
+  files: UnpackedFiles,
+  maxAddedBytes: number,
+): Promise<ReadonlyMap<string, Range>> {
+  const stored = new Map<string, Range>();
   let count = 0;
-  for await (const { name, isFile, content } of tarEntries(decompressed(bytes))) {
+  for await (const { name, isFile, sizeBytes, content } of tarEntries(decompressed(bytes))) {
     if (++count > MAX_ENTRIES)
       throw new DavitError("too_large", `it has more than ${MAX_ENTRIES} files, so it is not an image`);
     // skip links: they point to a duplicate layer, which is found by its digest anyway
-    if (isFile) await files.add(name, decompressed(content));
+    if (!isFile) continue;
+    if (sizeBytes > maxAddedBytes) stored.set(posix.normalize(name), await files.append(content));
+    else await files.add(name, decompressed(content));
+  }
+  return stored;
+}
+
+async function addLayers(
+  files: UnpackedFiles,
+  layers: ReadonlyMap<string, Range>,
+  selectNeeded: SelectNeeded,
+): Promise<void> {
+  const digestByName = await readDeclaredDigests(files);
+  const needed = await selectNeeded([...digestByName.values()]);
+  for (const [name, range] of layers) {
+    const digest = digestByName.get(name);
+    if (digest === undefined || needed.includes(digest)) await files.addStored(name, range);
+    else files.register(name, digest, range);
   }
 }
 
-type ListedImage = { readonly configDigest: unknown; readonly names: readonly unknown[] };
+/** manifest.json lists the files of an image's layers in the order in which its configuration lists their digests. */
+async function readDeclaredDigests(files: UnpackedFiles): Promise<ReadonlyMap<string, string>> {
+  const [image] = await listFromDockerManifest(files);
+  if (image?.configDigest === undefined) return new Map();
+  const digests = asArray(jsonField(await readJson(files, image.configDigest), "rootfs", "diff_ids"));
+  return new Map(digests.map((digest, index) => [posix.normalize(String(image.layerNames?.[index])), String(digest)]));
+}
+
+type ListedImage = {
+  readonly configDigest: unknown;
+  readonly names: readonly unknown[];
+  readonly layerNames?: readonly unknown[];
+};
 
 async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[]> {
   const dockerImages = await listFromDockerManifest(files);
@@ -135,6 +201,7 @@ async function listFromDockerManifest(files: UnpackedFiles): Promise<readonly Li
   return entries.map((entry) => ({
     configDigest: files.digestByName.get(posix.normalize(String(jsonField(entry, "Config")))),
     names: asArray(jsonField(entry, "RepoTags")),
+    layerNames: asArray(jsonField(entry, "Layers")),
   }));
 }
 

@@ -19,7 +19,15 @@ const COMPRESSION_FORMATS: readonly {
   { magicBytes: [0x1f, 0x8b], createDecompressor: () => createGunzip(ZLIB_OPTIONS) },
   { magicBytes: [0x28, 0xb5, 0x2f, 0xfd], createDecompressor: () => createZstdDecompress(ZLIB_OPTIONS) },
 ];
-const MAGIC_LENGTH = 4;
+export const MAGIC_LENGTH = 4;
+
+export function isCompressed(head: Uint8Array): boolean {
+  return formatOf(head) !== undefined;
+}
+
+function formatOf(head: Uint8Array): (typeof COMPRESSION_FORMATS)[number] | undefined {
+  return COMPRESSION_FORMATS.find(({ magicBytes }) => magicBytes.every((byte, index) => head[index] === byte));
+}
 
 /** Compresses with gzip. `level` 1 is the fastest, 9 the smallest. */
 export function gzipped(bytes: ByteStream, level: number): ByteStream {
@@ -40,7 +48,7 @@ export async function* decompressed(bytes: ByteStream): AsyncGenerator<Uint8Arra
     if (head.length > 0) yield head;
     if (!hasEnded) yield* { [Symbol.asyncIterator]: () => iterator };
   }
-  const format = COMPRESSION_FORMATS.find(({ magicBytes }) => magicBytes.every((byte, index) => head[index] === byte));
+  const format = formatOf(head);
   yield* format === undefined ? replayFromStart() : pipeThrough(replayFromStart(), format.createDecompressor());
 }
 

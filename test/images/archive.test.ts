@@ -10,7 +10,7 @@ import { isImageName } from "../../src/core/model/image-name.ts";
 import { builtImageName, referenceHasDigest, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
 import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
-import { classicFiles, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
+import { classicFiles, configOf, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
 
 const LAYERS = [layerOf("base", 3_000), layerOf("app", 700)];
 
@@ -97,4 +97,22 @@ test("every service name and image name gives a valid image reference", () => {
       ]).toEqual([true, true, false]);
     }),
   );
+});
+
+test.each([
+  ["plain", (bytes: Uint8Array) => bytes],
+  ["compressed", (bytes: Uint8Array) => gzipSync(bytes, { level: 0 })],
+])("of large %s layers, only the needed ones are unpacked and checked", async (_, pack) => {
+  const [known, added, damaged] = [1, 2, 3].map((byte) => Buffer.alloc(5_000_000, byte)) as [Buffer, Buffer, Buffer];
+  const tar = await tarOf({
+    known: pack(damaged),
+    added: pack(added),
+    config: configOf([known, added]),
+    "manifest.json": JSON.stringify([{ Config: "config", Layers: ["known", "./added"] }]),
+  });
+  await using archive = await readArchive(pieces(tar), tmpdir(), async (digests) => digests.slice(1));
+  const layers = archive.images.flatMap((image) => image.layers);
+  expect(layers.map(({ digest }) => digest)).toEqual([known, added].map(digestOf));
+  expect(digestOf(await readAll(archive.read(layers[1] ?? expect.fail("no layer"), 0)))).toBe(digestOf(added));
+  await expect(readArchive(pieces(tar), tmpdir(), async (digests) => digests)).rejects.toThrow("missing or damaged");
 });

@@ -10,7 +10,7 @@ import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf, rethrowAsTooOld } from "../../core/model/errors.ts";
 import { isImageName } from "../../core/model/image-name.ts";
 import { shortReference } from "../../core/model/image.ts";
-import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
+import { type Archive, type ArchivedImage, readArchive, type SelectNeeded } from "../../images/read-archive.ts";
 import type { ByteStream } from "../../images/streams.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
@@ -54,7 +54,14 @@ export async function uploadBuiltImage(
   tag: string,
   options: Required<PushOptions>,
 ): Promise<readonly UploadedImage[]> {
-  return await uploadArchive(context, options.name, streamDockerSave(context, tag), options);
+  const client = await context.client();
+  // The coordinator keeps the layers that it confirms here. If it does not answer, the upload waits for it.
+  const selectMissing: SelectNeeded = (digests) =>
+    client("POST /v1/image-uploads", { body: { digests: [...digests], stack: options.stack } }).then(
+      (missing) => missing.map(({ digest }) => digest),
+      () => digests,
+    );
+  return await uploadArchive(context, options.name, streamDockerSave(context, tag), options, selectMissing);
 }
 
 async function uploadLocalImage(
@@ -103,11 +110,12 @@ async function uploadArchive(
   sourceName: string,
   input: ByteStream,
   options: PushOptions,
+  selectNeeded?: SelectNeeded,
 ): Promise<readonly UploadedImage[]> {
   const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
   const platforms = await nodesByPlatformForPush(context);
   printInfo(context, `reading ${sourceName}`);
-  await using archive = await readImageArchive(context, sourceName, input);
+  await using archive = await readImageArchive(context, sourceName, input, selectNeeded);
   const uploadedImages: UploadedImage[] = [];
   for (const [name, image] of chooseImages(sourceName, archive.images, explicitName, platforms)) {
     const incompatibleNodes = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
@@ -153,9 +161,14 @@ function chooseImages(
   );
 }
 
-async function readImageArchive(context: CliContext, sourceName: string, input: ByteStream): Promise<Archive> {
+async function readImageArchive(
+  context: CliContext,
+  sourceName: string,
+  input: ByteStream,
+  selectNeeded: SelectNeeded | undefined,
+): Promise<Archive> {
   try {
-    return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR);
+    return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR, selectNeeded);
   } catch (cause) {
     if (!(cause instanceof DavitError)) throw cause;
     const defaultHint =

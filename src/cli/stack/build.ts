@@ -73,6 +73,7 @@ export async function buildImages(
   );
   const isStored = (image: string): boolean => storedImages.some(({ name }) => name === normalizeImageName(image));
   const deployedServices = await client("GET /v1/services", { stack: stack.name });
+  const unbuilt: BuildSpec[] = [];
   for (const spec of builds) {
     const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
     if (flags.build) checkBuild(spec, isStored(spec.image));
@@ -84,14 +85,12 @@ export async function buildImages(
         context,
         `warning: ${spec.service} was rolled back, but this uses the image that was last uploaded to the cluster; use --build to build it again`,
       );
-    else
-      reportExistingImage(
-        context,
-        spec,
-        isStored(spec.image) || runsStoredImage(deployedServices, spec),
-        currentDigest,
-      );
+    else if (!isStored(spec.image) && !runsStoredImage(deployedServices, spec))
+      reportUnstoredImage(context, spec, currentDigest);
+    else unbuilt.push(spec);
   }
+  if (unbuilt.length > 0)
+    printInfo(context, `${serviceNamesOf(unbuilt)}: uses an image that the cluster has; use --build to build it again`);
   const noBuilds: BuildResults = { referencesByName: new Map(), pushedDigests: new Map() };
   const results = !flags.build
     ? noBuilds
@@ -186,14 +185,16 @@ function wouldUndoRollback(
   );
 }
 
-function reportExistingImage(
+function serviceNamesOf(specs: readonly BuildSpec[]): string {
+  return specs.map(({ service }) => service).join(", ");
+}
+
+function reportUnstoredImage(
   context: CliContext,
   { service, image }: BuildSpec,
-  isStored: boolean,
   currentDigest: string | undefined,
 ): void {
-  if (isStored) printInfo(context, `${service}: uses an image that the cluster has; use --build to build it again`);
-  else if (isClusterImage(image))
+  if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
       hint: "run the same command with --build",
     });
@@ -276,7 +277,7 @@ async function buildAndSend(
       if (first === undefined) continue;
       const [privateTag, build] = [newPrivateTag(), await describeBuild(context, first, flags)];
       const [image = "", ...tags] = new Set(specs.flatMap((spec) => [localNameOf(spec), ...spec.tags]));
-      const service = specs.map((spec) => spec.service).join(", ");
+      const service = serviceNamesOf(specs);
       await buildImage(context, { ...first, service, image, tags: [...tags, privateTag] }, platforms);
       built.push({ specs, privateTag, build });
     }
@@ -311,9 +312,10 @@ async function send(context: CliContext, stack: string, built: readonly BuiltIma
         if (digest !== undefined) buildsByDigest.set(digest, build);
       }
   const images = await tagImages(context, uploads);
-  for (const spec of built.flatMap(({ specs }) => specs)) {
-    const image = images.findLast(({ name }) => name === localNameOf(spec));
-    if (image !== undefined) printInfo(context, `${spec.service}: ${describePushedImage(image)}`);
+  for (const { specs } of built) {
+    const stored = specs.filter(({ image }) => !isRegistryImage(image));
+    const [image] = stored.map((spec) => images.findLast(({ name }) => name === localNameOf(spec)));
+    if (image !== undefined) printInfo(context, `${serviceNamesOf(stored)}: ${describePushedImage(image)}`);
   }
   const referencesByName = new Map(images.map(({ name, reference }) => [name, reference]));
   return { referencesByName, pushedDigests, buildsByDigest };

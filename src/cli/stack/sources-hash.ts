@@ -6,7 +6,6 @@ import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync } from "
 import { join, resolve } from "node:path";
 import type { BuildSpec } from "../../compose/spec/build.ts";
 import { readTextOrEmpty, tryRead } from "../../disk/read-file.ts";
-import { hashBytes } from "../compose-disk.ts";
 import { GitIgnore } from "../function/git-ignore.ts";
 import { parseCopies, readDockerfile } from "./dockerfile.ts";
 
@@ -30,6 +29,16 @@ export function hashSources(spec: BuildSpec): string | undefined {
     for (const path of [...paths].sort()) hash.update(JSON.stringify([path, describeFile(join(spec.context, path))]));
     return hash.digest("hex");
   });
+}
+
+/** Returns a function like `hashSources`, which reads the sources that several services share only once. */
+export function createSourcesHasher(): typeof hashSources {
+  const hashes = new Map<string, string | undefined>();
+  return (spec) => {
+    const key = JSON.stringify([spec.context, spec.dockerfile, spec.dockerfileInline, spec.target]);
+    if (!hashes.has(key)) hashes.set(key, hashSources(spec));
+    return hashes.get(key);
+  };
 }
 
 function* listSources(spec: BuildSpec, dockerfile: string): Generator<string> {
@@ -76,5 +85,6 @@ function isExcluded(rules: readonly IgnoreRule[], path: string, isFolder: boolea
 function describeFile(path: string): string | number {
   const stat = lstatSync(path);
   if (stat.isSymbolicLink()) return readlinkSync(path);
-  return stat.isFile() && stat.size <= MAX_READ_BYTES ? hashBytes(readFileSync(path)) : stat.size;
+  // The hash only has to notice edits, and SHA-256 is many times slower.
+  return stat.isFile() && stat.size <= MAX_READ_BYTES ? String(Bun.hash.xxHash3(readFileSync(path))) : stat.size;
 }
