@@ -8,6 +8,7 @@ import { booleanFlag, stringFlag } from "../flags.ts";
 import { variadicRefArgument, completeStackNames } from "../refs.ts";
 import { printTasks } from "../render/tasks.ts";
 import { findProject, findServices, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
+import { withSharedReads } from "../shared-reads.ts";
 
 type Flags = ProjectFlags & { readonly all: boolean; readonly node?: string; readonly json: boolean };
 
@@ -32,12 +33,17 @@ export const ps = buildCommand<Flags, string[], CliContext>({
     },
   },
   async func({ all, node, json, ...projectFlags }, ...names) {
-    const isSelected = await taskFilter(this, projectFlags, names);
-    const client = await this.client();
-    const tasks = (await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) })).filter(isSelected);
+    const context = withSharedReads(this);
+    const isSelected = await taskFilter(context, projectFlags, names);
+    const client = await context.client();
+    const [allTasks, services] = await Promise.all([
+      client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) }),
+      json ? [] : client("GET /v1/services"),
+    ]);
+    const tasks = allTasks.filter(isSelected);
     if (json) return printJson(this, tasks);
-    await printTasks(this, tasks);
-    const stoppedNames = (await client("GET /v1/services"))
+    await printTasks(context, tasks);
+    const stoppedNames = services
       .filter(({ id, stack, stopped }) => stopped === true && isSelected({ serviceId: id, ...(stack && { stack }) }))
       .map(({ name }) => name);
     if (stoppedNames.length > 0)

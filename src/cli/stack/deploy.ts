@@ -45,12 +45,14 @@ import { readSecrets } from "./secrets.ts";
 import { warnOfInactiveProfiles } from "./inactive-profiles.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
-import { warnOfStaleImages } from "./stale-images.ts";
+import { createStaleImageWarner } from "./stale-images.ts";
 import { warnOfSourceMounts } from "./source-mounts.ts";
 import { printPorts } from "./print-ports.ts";
 import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
 import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
+import { withSharedReads } from "../shared-reads.ts";
+import { readAhead } from "./read-ahead.ts";
 
 type DeployFlags = YesFlag &
   ComposeFlags &
@@ -94,31 +96,32 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   async func(flags, ...names) {
     const startedAtMs = this.nowMs();
     checkDeployArguments(flags, names);
-    const compose = await readCompose(
-      this,
-      { ...flags, requestedServices: names },
-      createVolumeFinder(this, flags.forceRecreate && names.length === 0),
+    const context = withSharedReads(this);
+    const findVolumes = createVolumeFinder(context, flags.forceRecreate && names.length === 0);
+    const compose = await readCompose(context, { ...flags, requestedServices: names }, (name) =>
+      readAhead(context, name).then(() => findVolumes(name)),
     );
-    if (names.length === 0) await warnOfInactiveProfiles(this, compose);
+    if (names.length === 0) await warnOfInactiveProfiles(context, compose);
     const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
     const selected = withOnlyServices(compose, selectedNames);
     const { stack: loadedStack, merged, builds, secrets } = selected;
-    const secretValues = await readSecrets(this, secrets);
+    const secretValues = await readSecrets(context, secrets);
+    await readAhead(context, loadedStack.name);
     const withSecrets = (stack: StackSpec): StackSpec =>
       secretValues.length === 0 ? stack : { ...stack, secrets: secretValues };
     const serviceNames = [...(mapAt(merged, "services")?.entries.keys() ?? [])].map(
       (key) => `${loadedStack.name}_${key}`,
     );
     const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
-    if (!(await confirmDeployment(unlessYes(this, flags), deployment, flags))) return;
-    if (!(await confirmEnvFiles(unlessYes(this, flags), selected, flags))) return;
-    const inputs = { env: describeEnv(this, compose) };
-    const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
-      const stack = withSecrets(await buildImages(context, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
+    if (!(await confirmDeployment(unlessYes(context, flags), deployment, flags))) return;
+    if (!(await confirmEnvFiles(unlessYes(context, flags), selected, flags))) return;
+    const inputs = { env: describeEnv(context, compose) };
+    const buildAndDeploy = async (output: CliContext, dryRun: boolean): Promise<readonly ServiceView[]> => {
+      const stack = withSecrets(await buildImages(output, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
       // The output of a build would push this warning off the screen.
-      warnOfSourceMounts(context, selected);
-      await deployStack(
-        context,
+      warnOfSourceMounts(output, selected);
+      return await deployStack(
+        output,
         { ...compose, stack, isPartial: names.length > 0, startedAtMs },
         { ...flags, dryRun, detach: flags.detach && !flags.wait },
       );
@@ -126,10 +129,9 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     // --expires creates a preview (a temporary stack). The coordinator refuses a preview that has the name of a
     // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign the
     // permanent stack's image names to the new images.
-    if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(this), true);
-    await buildAndDeploy(this, flags.dryRun);
-    // The deployment has succeeded, so a failure of this check must not fail the command.
-    if (!flags.build) await warnOfStaleImages(this, loadedStack, builds).catch(() => undefined);
+    if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(context), true);
+    const warnOfStaleImages = await createStaleImageWarner(context, loadedStack, flags.build ? [] : builds);
+    warnOfStaleImages(await buildAndDeploy(context, flags.dryRun));
   },
 });
 
@@ -144,14 +146,14 @@ type LoadedStack = Pick<ComposeResult, "stack" | "merged" | "folders" | "writabl
   readonly startedAtMs?: number;
 };
 
-/** Deploys a stack, prints the plan, and waits for its services. */
+/** Deploys a stack, prints the plan, and waits for its services. Returns them as they were before the wait. */
 export async function deployStack(
   context: CliContext,
   loaded: LoadedStack,
   flags: WaitFlags &
     Pick<DeployFlags, "dryRun" | "json" | "expires"> &
     Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
-): Promise<void> {
+): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const { stack, merged, directory, project, isPartial = false, startedAtMs } = loaded;
   await requireFunctionSupport(client, stack);
@@ -173,7 +175,7 @@ export async function deployStack(
   else printResult(context, renderPlan(plan));
   for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
   await warnAboutVolumes(plan);
-  if (flags.dryRun) return;
+  if (flags.dryRun) return servicesBefore;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
   const withExpectedVersions = servicesAfter.map((service): AwaitedService => {
@@ -196,12 +198,13 @@ export async function deployStack(
   awaitedServices.push(...(await restartUnchanged(context, plan, toRestart)));
   const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
   const progress = await waitForDeployment(context, plan, [...awaitedById.values()], flags, editedNames.length > 0);
-  if (flags.detach || isDetached(context)) return;
+  if (flags.detach || isDetached(context)) return servicesAfter;
   await checkEdits();
   await warnAboutVolumes(plan, true);
   await printPorts(context, servicesAfter, plan);
   const result = { stack, isPartial, services: servicesAfter, progress };
   if (startedAtMs !== undefined) printInfo(context, renderResult(result, context.nowMs() - startedAtMs));
+  return servicesAfter;
 }
 
 /** Sends the folders first, so that new tasks and migrations see the edited files. Names the services that got an import. */

@@ -7,7 +7,8 @@ import { normalizeImageName } from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { findRecordedProject } from "../project/other-project.ts";
-import { hashSources } from "./sources-hash.ts";
+import { createSourcesHasher } from "./sources-hash.ts";
+import type { ServiceView } from "../../contract/services.ts";
 
 /**
  * Returns the names of the images from `davit run --build` that a deployment must not use. It may use one only if --build
@@ -17,6 +18,7 @@ export function findOneOffImages(
   builds: readonly BuildSpec[],
   currentImages: readonly ImageView[],
 ): ReadonlySet<string> {
+  const hashSources = createSourcesHasher();
   const buildOf = ({ image }: BuildSpec): ImageView["build"] =>
     currentImages.find(({ name, stack }) => stack !== undefined && name === normalizeImageName(image))?.build;
   const hasStaleImage = ({ context }: BuildSpec): boolean =>
@@ -25,30 +27,30 @@ export function findOneOffImages(
   return new Set(unusable.map(({ image }) => normalizeImageName(image)));
 }
 
-/** Says nothing about an image whose sources are unknown. */
-export async function warnOfStaleImages(
+/** Call it before the deployment, and the result with the deployed services. Ignores an image whose sources are unknown. */
+export async function createStaleImageWarner(
   context: CliContext,
   stack: StackSpec,
   builds: readonly BuildSpec[],
-): Promise<void> {
-  if (builds.length === 0) return;
+): Promise<(services: readonly ServiceView[]) => void> {
+  if (builds.length === 0) return () => undefined;
   const client = await context.client();
-  const [services, images, project] = await Promise.all([
-    client("GET /v1/services", { stack: stack.name }),
-    listIfSupported(client("GET /v1/images")),
-    findRecordedProject(client, stack.name),
-  ]);
-  const stale = builds.filter((spec) => {
-    const running = services.find(({ name }) => name === `${stack.name}_${spec.service}`)?.image;
-    const known =
-      images.find((image) => image.reference === running && image.stack === stack.name) ??
-      project?.inputs?.builds?.find(({ image }) => image === running);
-    const builtHash = known?.build?.sourcesHash;
-    return builtHash !== undefined && (hashSources(spec) ?? builtHash) !== builtHash;
-  });
-  if (stale.length > 0)
-    printInfo(
-      context,
-      `warning: the sources of ${stale.map(({ service }) => service).join(", ")} differ from the running image; to deploy them, add --build`,
-    );
+  const images = await listIfSupported(client("GET /v1/images"));
+  const project = await findRecordedProject(client, stack.name);
+  const hashSources = createSourcesHasher();
+  return (services) => {
+    const stale = builds.filter((spec) => {
+      const running = services.find(({ name }) => name === `${stack.name}_${spec.service}`)?.image;
+      const known =
+        images.find((image) => image.reference === running && image.stack === stack.name) ??
+        project?.inputs?.builds?.find(({ image }) => image === running);
+      const builtHash = known?.build?.sourcesHash;
+      return builtHash !== undefined && (hashSources(spec) ?? builtHash) !== builtHash;
+    });
+    if (stale.length > 0)
+      printInfo(
+        context,
+        `warning: the sources of ${stale.map(({ service }) => service).join(", ")} differ from the running image; to deploy them, add --build`,
+      );
+  };
 }

@@ -19,6 +19,7 @@ export async function createVolumeWarner(
   const before = await listVolumes(context, name);
   const printed = new Set<string>();
   return async ({ steps }, isRunning = false) => {
+    if (steps.every(({ kind }) => kind === "unchanged")) return;
     const volumes = isRunning ? await listVolumes(context, name) : before;
     const views =
       isRunning && services.some(({ unpinned }) => unpinned) ? await client("GET /v1/services", { stack: name }) : [];
