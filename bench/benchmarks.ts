@@ -18,7 +18,9 @@ import { measureMemory } from "./memory.ts";
 import { measureNames } from "./names.ts";
 import { measurePackets } from "./packets.ts";
 import { measureIdle } from "./processes.ts";
+import { measureRebuild } from "./rebuild.ts";
 import { measureRestore } from "./restore.ts";
+import { measureRoundTrips } from "./round-trips.ts";
 import { measureRoutes } from "./routes.ts";
 import { measureLightWaking, measureScaling } from "./scaling.ts";
 import { measureHealing, measureReplicas } from "./services.ts";
@@ -46,6 +48,8 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   api: inCluster(measureApi),
   joins: inCluster((cluster, runs) => measureJoins(cluster.lab, cluster.coordinator, runs), 0),
   init: measureInit,
+  rebuild: measureRebuild,
+  "round-trips": measureRoundTrips,
   healing: measureHealing,
   compose: (_lab, runs) => measureCompose(runs),
   limits: measureLimits,

@@ -23,6 +23,12 @@ export const SECTIONS: readonly Section[] = [
     method: "Three hosts. Swarm has its default settings.",
   },
   {
+    title: "From a developer's machine",
+    benchmarks: ["round-trips", "rebuild"],
+    method: `The cluster is from \`davit init\`, with a standby and a sudo user. Round trips are the growth of a command's time with
+the link's delay. Three services share one image of 500 MB, which Docker 28 builds.`,
+  },
+  {
     title: "Hosts and tasks",
     benchmarks: ["init", "joins", "replicas", "rollouts", "worker", "healing", "restore"],
     method: "Processor times are those of the 30 replicas, beside those of the engines alone.",

@@ -1,5 +1,5 @@
 // Provides programs that Debian 12 lacks or has too old: restic 0.18, an rclone that can be an S3 server, Traefik, and the
-// newest docker and Compose. They are static binaries from conda-forge, kept in the cache that all labs share.
+// newest docker, Buildx and Compose. They are static binaries from conda-forge, in the cache that all labs share.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -11,6 +11,7 @@ const PACKAGES = {
   rclone: "rclone>=1.65",
   docker: "docker-cli>=29",
   "docker-compose": "docker-compose>=2.30",
+  "docker-buildx": "docker-buildx>=0.20",
   traefik: "traefik>=3.6",
 } as const;
 

@@ -1,0 +1,73 @@
+// Measures how long one edited line takes until it is live, for three services from one large image. The baseline is
+// Docker Compose on the developer's machine, plus one `docker save`, without which no image leaves that machine.
+
+import { randomFillSync } from "node:crypto";
+import type { HostKind, Lab } from "../test/lab/lab.ts";
+import { formatWithRange, median, type Row, seconds } from "./statistics.ts";
+import { openWorkstation, type Workstation } from "./workstation.ts";
+
+const MAX_RATIO = 1.2;
+const FILE_COUNT = 5_000;
+const FILE_BYTES = 100_000;
+const DAVIT = "davit deploy --build";
+const COMPOSE = "docker compose up --build --wait";
+
+const COMPOSE_FILE = `services:
+  migrate:
+    build: .
+    command: cat /www/line.txt
+  web:
+    build: .
+    ports: ["8080:8080"]
+    depends_on: { migrate: { condition: service_completed_successfully } }
+  worker:
+    build: .
+    init: true
+    command: sleep 100000
+    depends_on: { migrate: { condition: service_completed_successfully } }
+`;
+
+export async function measureRebuild(lab: Lab, runs: number): Promise<readonly Row[]> {
+  return [
+    await measureWith(lab, "docker28", "classic image store", runs),
+    await measureWith(lab, "containerd", "containerd's image store", runs),
+  ];
+}
+
+async function measureWith(lab: Lab, kind: HostKind, store: string, runs: number): Promise<Row> {
+  await using workstation = await openWorkstation(lab, kind);
+  writeProject(lab, workstation);
+  let edits = 0;
+  const editAndRun = async (command: string, host: string): Promise<number> => {
+    const line = `edit ${++edits}`;
+    workstation.write("line.txt", line);
+    const elapsedMs = await workstation.time(command);
+    const served = await (await fetch(`http://${lab.ip(host)}:8080/line.txt`)).text();
+    if (served !== line) throw new Error(`after ${command}, the site has '${served}' instead of '${line}'`);
+    return elapsedMs;
+  };
+  await editAndRun(COMPOSE, workstation.host);
+  await editAndRun(DAVIT, "n1");
+  const [ours, compose, save]: [number[], number[], number[]] = [[], [], []];
+  for (let run = 0; run < runs; run++) {
+    compose.push(await editAndRun(COMPOSE, workstation.host));
+    save.push(await workstation.time("docker save notes-web >/dev/null"));
+    ours.push(await editAndRun(DAVIT, "n1"));
+  }
+  const ratio = median(ours) / (median(compose) + median(save));
+  return {
+    what: `an edited line is live, ${store}`,
+    davit: `${formatWithRange(ours)} (× ${ratio.toFixed(2)})`,
+    floor: `Compose ${seconds(median(compose))}, docker save ${seconds(median(save))}`,
+    target: `≤ ${MAX_RATIO} × both`,
+    holds: ratio <= MAX_RATIO,
+  };
+}
+
+/** Half of each library is random, so that the image compresses about as well as real ones. */
+function writeProject(lab: Lab, { write }: Workstation): void {
+  write("compose.yaml", COMPOSE_FILE);
+  write("Dockerfile", `FROM ${lab.registry}/web:v1\nCOPY libraries /libraries\nCOPY line.txt /www/\nEXPOSE 8080\n`);
+  for (let file = 0; file < FILE_COUNT; file++)
+    write(`libraries/${file % 100}/${file}`, randomFillSync(new Uint8Array(FILE_BYTES), 0, FILE_BYTES / 2));
+}
