@@ -25,8 +25,8 @@ export const SECTIONS: readonly Section[] = [
   {
     title: "From a developer's machine",
     benchmarks: ["round-trips", "rebuild"],
-    method: `The cluster is from \`davit init\`, with a standby and a sudo user. Round trips are the growth of a command's time with
-the link's delay. Three services share one image of 500 MB, which Docker 28 builds.`,
+    method: `The cluster is from \`davit init\`, with a standby and a sudo user. Round trips are the growth of a command's best time
+with the link's delay. Three services share one image of 500 MB, which Docker 28 builds.`,
   },
   {
     title: "Hosts and tasks",

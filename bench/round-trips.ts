@@ -2,10 +2,10 @@
 // machine's link. The difference of its times, divided by that of the delays, is the count, with TCP's own round trips.
 
 import type { Lab } from "../test/lab/lab.ts";
-import { median, type Row } from "./statistics.ts";
+import type { Row } from "./statistics.ts";
 import { openWorkstation, type Workstation } from "./workstation.ts";
 
-const ROUND_TRIP_MS = { near: 100, far: 300 } as const;
+const ROUND_TRIP_MS = { near: 100, far: 500 } as const;
 const COMMANDS = [
   { what: "ps", command: "davit ps", maxCount: 12 },
   { what: "an unchanged deploy", command: "davit deploy", maxCount: 16 },
@@ -50,7 +50,8 @@ async function countRoundTrips(lab: Lab, { host, time }: Workstation, command: s
     const times: number[] = [];
     for (let run = 0; run < runs; run++) times.push(await time(command));
     await lab.unshape(host);
-    return median(times);
+    // Other work can only add time, and is no round trip.
+    return Math.min(...times);
   };
   const { near, far } = ROUND_TRIP_MS;
   return ((await timeWith(far)) - (await timeWith(near))) / (far - near);

@@ -17,7 +17,7 @@ export type FailoverOptions = {
 /** How long to wait for the health check of one address before the next address is checked too. */
 const NEXT_ADDRESS_DELAY_MS = 1_000;
 /** How long a passed health check holds. A command often writes right after it has read. */
-const CHECK_LIFETIME_MS = 500;
+const CHECK_LIFETIME_MS = 1_000;
 const HEALTH_CHECK = { method: "GET", path: "/v1/health" } as const;
 
 /** Knows which address was chosen last. Requests that start together share one health check. */

@@ -1,4 +1,4 @@
-// Tests for how long the steps of a command share an answer.
+// Tests for how long the steps of a command share an answer, and how many round trips that leaves.
 
 import { expect, test } from "vitest";
 import { withSharedReads } from "../../src/cli/shared-reads.ts";
@@ -16,4 +16,21 @@ test("an answer is shared until it is three seconds old, or until the command wr
   nowMs = 3_000;
   expect(await addAndCount(other, "c")).toBe(3);
   expect([await addAndCount(client, "d"), await addAndCount(other, "e")]).toEqual([4, 5]);
+});
+
+test.each([
+  ["ps", 1],
+  // The reads, the folders' listings, the stack, its services, and their versions after the progress stream.
+  ["deploy", 5],
+])("%s of an unchanged stack waits for %i rounds of requests", async (command, rounds) => {
+  const services = "web: {build: ., volumes: [./a:/a, ./b:/b]}, worker: {build: .}";
+  const { davit, client } = await localProject(services, { "a/file": "a", "b/file": "b" });
+  expect(await davit("deploy -d --build")).toMatchObject({ code: 0 });
+  let answeredRounds = 0;
+  const counting = async (...request: Parameters<typeof client>) => {
+    const round = answeredRounds + 1;
+    return await client(...request).finally(() => (answeredRounds = Math.max(answeredRounds, round)));
+  };
+  expect(await davit(command, { client: Object.assign(counting, client) })).toMatchObject({ code: 0 });
+  expect(answeredRounds).toBe(rounds);
 });

@@ -90,7 +90,7 @@ test("reads that start together and the write after them share one health check,
   await Promise.all([transport.json(READ), transport.json(READ)]);
   await transport.json(WRITE);
   expect([checkCount, member.requests.length]).toEqual([1, 3]);
-  advance(500);
+  advance(1_000);
   await transport.json(WRITE);
   expect(checkCount).toBe(2);
 });

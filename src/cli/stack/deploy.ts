@@ -1,6 +1,7 @@
 // Defines `davit deploy`, which loads a stack, sends it, prints the plan and waits for the services.
 
 import { buildCommand } from "@stricli/core";
+import type { ServiceView } from "../../contract/services.ts";
 import type { DeployView } from "../../contract/stacks.ts";
 import type { ProgressView } from "../../contract/system.ts";
 import { mapAt, type MapNode } from "../../compose/tree/node.ts";
