@@ -2,7 +2,7 @@
 // Docker Compose on the developer's machine, plus one `docker save`, without which no image leaves that machine.
 
 import { randomFillSync } from "node:crypto";
-import type { HostKind, Lab } from "../test/lab/lab.ts";
+import type { Lab } from "../test/lab/lab.ts";
 import { formatWithRange, median, type Row, seconds } from "./statistics.ts";
 import { openWorkstation, type Workstation } from "./workstation.ts";
 
@@ -28,18 +28,29 @@ const COMPOSE_FILE = `services:
 `;
 
 export async function measureRebuild(lab: Lab, runs: number): Promise<readonly Row[]> {
-  return [
-    await measureWith(lab, "docker28", "classic image store", runs),
-    await measureWith(lab, "containerd", "containerd's image store", runs),
-  ];
+  await using workstation = await openWorkstation(lab);
+  writeProject(lab, workstation);
+  const classic = await measureEdits(lab, workstation, "classic image store", runs);
+  await switchToContainerd(lab, workstation);
+  return [classic, await measureEdits(lab, workstation, "containerd's image store", runs)];
 }
 
-async function measureWith(lab: Lab, kind: HostKind, store: string, runs: number): Promise<Row> {
-  await using workstation = await openWorkstation(lab, kind);
-  writeProject(lab, workstation);
+async function switchToContainerd(lab: Lab, { host, time }: Workstation): Promise<void> {
+  await time("docker compose down");
+  const file = Bun.file(lab.pathOf(host, "/etc/docker/daemon.json"));
+  const settings = ((await file.exists()) ? await file.json() : {}) as object;
+  await file.write(
+    JSON.stringify({ ...settings, "storage-driver": undefined, features: { "containerd-snapshotter": true } }),
+  );
+  await time("systemctl restart docker");
+  if (!(await lab.on(host, "docker info")).includes("io.containerd.snapshotter"))
+    throw new Error(`${host} does not use containerd's image store`);
+}
+
+async function measureEdits(lab: Lab, workstation: Workstation, store: string, runs: number): Promise<Row> {
   let edits = 0;
   const editAndRun = async (command: string, host: string): Promise<number> => {
-    const line = `edit ${++edits}`;
+    const line = `edit ${++edits} with ${store}`;
     workstation.write("line.txt", line);
     const elapsedMs = await workstation.time(command);
     const served = await (await fetch(`http://${lab.ip(host)}:8080/line.txt`)).text();

@@ -24,7 +24,7 @@ volumes: { data: }
 `;
 
 export async function measureRoundTrips(lab: Lab, runs: number): Promise<readonly Row[]> {
-  await using workstation = await openWorkstation(lab, "docker28");
+  await using workstation = await openWorkstation(lab);
   workstation.write("compose.yaml", COMPOSE_FILE);
   workstation.write("Dockerfile", `FROM ${lab.registry}/web:v1\n`);
   for (const folder of ["uploads", "themes"]) workstation.write(`${folder}/first.txt`, folder);

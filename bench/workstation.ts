@@ -7,10 +7,13 @@ import { BINARY, cleanLab } from "../test/lab/cluster.ts";
 import { condaProgram } from "../test/lab/conda-programs.ts";
 import type { HostKind, Lab } from "../test/lab/lab.ts";
 import { allowOnlySudoUser } from "../test/lab/laptop.ts";
+import { runOrThrow } from "../test/lab/run-command.ts";
 
 const NODES = ["n1", "n2", "n3"] as const;
 const HOST = "n4";
 const PLUGINS = "/root/.docker/cli-plugins";
+/** A first deployment sends the whole image to each node. */
+const TIMEOUT_MS = 900_000;
 const PROJECT = "/root/notes";
 
 export type Workstation = AsyncDisposable & {
@@ -21,9 +24,9 @@ export type Workstation = AsyncDisposable & {
   readonly time: (command: string) => Promise<number>;
 };
 
-export async function openWorkstation(lab: Lab, kind: HostKind): Promise<Workstation> {
+export async function openWorkstation(lab: Lab): Promise<Workstation> {
   await cleanLab(lab);
-  await lab.upWith([...NODES.map((): HostKind => "docker28"), kind]);
+  await lab.upWith([...NODES, HOST].map((): HostKind => "docker28"));
   await lab.registryUp();
   const logins = await Promise.all(NODES.map((node) => allowOnlySudoUser(lab, node)));
   await lab.copy(BINARY, HOST, "/usr/local/bin/davit");
@@ -42,7 +45,9 @@ export async function openWorkstation(lab: Lab, kind: HostKind): Promise<Worksta
     },
     time: async (command) => {
       const startMs = performance.now();
-      await lab.on(HOST, `cd ${PROJECT} && ${command}`);
+      await runOrThrow([...lab.consoleOf(HOST), "env", `--chdir=${PROJECT}`, "sh", "-c", command], {
+        timeoutMs: TIMEOUT_MS,
+      });
       return performance.now() - startMs;
     },
     [Symbol.asyncDispose]: async () => void (await lab.down()),
