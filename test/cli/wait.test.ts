@@ -20,14 +20,16 @@ async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { read
 }
 
 describe("waiting for a change", () => {
-  test("without a terminal, `service update` prints one line, and exits when the service converges", async () => {
+  test("without a terminal, `service update` prints one line for the service, and says that it is still monitored", async () => {
     const { backend, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.hasProgress);
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stdout).toBe("shop_web is updating to version 2\n");
-    expect(cli.stderr).toBe("  ✓ shop_web  2 of 2 healthy on n1       0.0 s\n");
+    expect(cli.stderr).toBe(
+      "  ✓ shop_web  2 of 2 healthy on n1       0.0 s\nan early crash can still fail this update; --wait-monitor waits to see\n",
+    );
   });
 
   test("with --wait-monitor, the CLI waits until an update's monitor period is over", async () => {
