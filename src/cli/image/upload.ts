@@ -34,22 +34,27 @@ export async function tagImages(
   context: CliContext,
   images: readonly UploadedImage[],
 ): Promise<readonly PushedImage[]> {
-  const client = await context.client();
   const pushedImages: PushedImage[] = [];
-  for (const { sentBytes, ...body } of images)
-    for (let failures = 0; ; failures++) {
-      try {
-        const image = await client("POST /v1/images", { body });
-        for (const note of image.notes ?? []) printInfo(context, note);
-        pushedImages.push({ ...image, sentBytes });
-        break;
-      } catch (error) {
-        const waitMs = RETRY_DELAYS_MS[failures];
-        if (!isTransient(error) || waitMs === undefined) throw error;
-        await delay(context, waitMs);
-      }
-    }
+  for (const names of Map.groupBy(images, ({ config }) => config).values())
+    // With an image's first name, the coordinator copies its layers to the standby. The other names need no order.
+    for (const batch of [names.slice(0, 1), names.slice(1)])
+      pushedImages.push(...(await Promise.all(batch.map((image) => tagImage(context, image)))));
   return pushedImages;
+}
+
+async function tagImage(context: CliContext, { sentBytes, ...body }: UploadedImage): Promise<PushedImage> {
+  const client = await context.client();
+  for (let failures = 0; ; failures++) {
+    try {
+      const image = await client("POST /v1/images", { body });
+      for (const note of image.notes ?? []) printInfo(context, note);
+      return { ...image, sentBytes };
+    } catch (error) {
+      const waitMs = RETRY_DELAYS_MS[failures];
+      if (!isTransient(error) || waitMs === undefined) throw error;
+      await delay(context, waitMs);
+    }
+  }
 }
 
 function isTransient(error: unknown): error is DavitError {

@@ -271,33 +271,44 @@ async function buildAndSend(
   await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
   const groups = Map.groupBy(builds, (spec) => JSON.stringify({ ...spec, service: "", image: "", tags: [] }));
   const built: BuiltImage[] = [];
+  let removal: Promise<void> | undefined;
+  const removeTags = (): Promise<void> =>
+    (removal ??= removePrivateTags(
+      context,
+      built.map(({ privateTag }) => privateTag),
+    ));
   try {
     for (const specs of groups.values()) {
       const [first] = specs;
       if (first === undefined) continue;
-      const [privateTag, build] = [newPrivateTag(), await describeBuild(context, first, flags)];
+      const privateTag = newPrivateTag();
       const [image = "", ...tags] = new Set(specs.flatMap((spec) => [localNameOf(spec), ...spec.tags]));
       const service = serviceNamesOf(specs);
-      await buildImage(context, { ...first, service, image, tags: [...tags, privateTag] }, platforms);
+      const [build] = await Promise.all([
+        describeBuild(context, first, flags),
+        buildImage(context, { ...first, service, image, tags: [...tags, privateTag] }, platforms),
+      ]);
       built.push({ specs, privateTag, build });
     }
-    return await send(context, stack, built);
+    return await send(context, stack, built, () => void removeTags());
   } finally {
-    if (built.length > 0)
-      await removePrivateTags(
-        context,
-        built.map(({ privateTag }) => privateTag),
-      );
+    if (built.length > 0) await removeTags();
   }
 }
 
-/** Call it before the build, because the user may go on editing. */
+/** Call it as the build starts and Docker reads the same files, because the user may go on editing. */
 async function describeBuild(context: CliContext, spec: BuildSpec, { isOneOff }: BuildFlags): Promise<ImageBuild> {
   const [source, sourcesHash] = [await readGitSource(context, spec.context), hashSources(spec)];
   return { ...(source && { source }), ...(sourcesHash && { sourcesHash }), ...(isOneOff && { isOneOff }) };
 }
 
-async function send(context: CliContext, stack: string, built: readonly BuiltImage[]): Promise<BuildResults> {
+/** Calls `onRead` when it needs the local images no more. */
+async function send(
+  context: CliContext,
+  stack: string,
+  built: readonly BuiltImage[],
+  onRead: () => void,
+): Promise<BuildResults> {
   const { describePushedImage } = await import("../image/push.ts");
   const { tagImages } = await import("../image/upload.ts");
   const uploads: UploadedImage[] = [];
@@ -311,6 +322,7 @@ async function send(context: CliContext, stack: string, built: readonly BuiltIma
         pushedDigests.set(normalizeImageName(name), digest);
         if (digest !== undefined) buildsByDigest.set(digest, build);
       }
+  onRead();
   const images = await tagImages(context, uploads);
   for (const { specs } of built) {
     const stored = specs.filter(({ image }) => !isRegistryImage(image));
