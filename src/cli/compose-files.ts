@@ -75,7 +75,7 @@ export type ComposeResult = LocalProject & {
 };
 
 /** Asks the coordinator which local directories have already been converted to volumes. */
-type FindVolumes = (stack: string) => Promise<DeployedPaths>;
+type FindVolumes = (stack: string, likelyVolumes?: StackSpec["volumes"]) => Promise<DeployedPaths>;
 
 /**
  * Loads the Compose files and prints warnings to standard error. Throws `invalid_input` with all problems. Without
@@ -148,7 +148,12 @@ export async function loadCompose(
   const { problems, hasWritablePaths = false } = loadResult;
   const mayLoad = problems.length === 0 || problems.some(({ path }) => path.includes(".volumes["));
   if (findVolumes !== undefined && hasWritablePaths && mayLoad)
-    loadResult = await loadWithBundles(context, { ...input, deployed: await findVolumes(name) }, bundles, findForms);
+    loadResult = await loadWithBundles(
+      context,
+      { ...input, deployed: await findVolumes(name, loadResult.stack?.volumes) },
+      bundles,
+      findForms,
+    );
   return {
     ...loadResult,
     directory: input.directory,

@@ -20,8 +20,8 @@ test("an answer is shared until it is three seconds old, or until the command wr
 
 test.each([
   ["ps", 1],
-  // The reads, the folders' listings, the stack, its services, and their versions after the progress stream.
-  ["deploy", 5],
+  // The reads, the stack, its services, and their versions after the progress stream.
+  ["deploy", 4],
 ])("%s of an unchanged stack waits for %i rounds of requests", async (command, rounds) => {
   const services = "web: {build: ., volumes: [./a:/a, ./b:/b]}, worker: {build: .}";
   const { davit, client } = await localProject(services, { "a/file": "a", "b/file": "b" });

@@ -99,15 +99,15 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
     checkDeployArguments(flags, names);
     const context = withSharedReads(this);
     const findVolumes = createVolumeFinder(context, flags.forceRecreate && names.length === 0);
-    const compose = await readCompose(context, { ...flags, requestedServices: names }, (name) =>
-      readAhead(context, name).then(() => findVolumes(name)),
+    const compose = await readCompose(context, { ...flags, requestedServices: names }, (name, volumes) =>
+      readAhead(context, name, volumes).then(() => findVolumes(name)),
     );
     if (names.length === 0) await warnOfInactiveProfiles(context, compose);
     const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
     const selected = withOnlyServices(compose, selectedNames);
     const { stack: loadedStack, merged, builds, secrets } = selected;
     const secretValues = await readSecrets(context, secrets);
-    await readAhead(context, loadedStack.name);
+    await readAhead(context, loadedStack.name, loadedStack.volumes);
     const withSecrets = (stack: StackSpec): StackSpec =>
       secretValues.length === 0 ? stack : { ...stack, secrets: secretValues };
     const serviceNames = [...(mapAt(merged, "services")?.entries.keys() ?? [])].map(

@@ -72,7 +72,7 @@ async function planFolder(
     sentDigest,
     takesEdits = false,
     hasWrites: hadWrites,
-  } = await client("GET /v1/volumes/{ref}/listing", { ref: volume.id });
+  } = await client("GET /v1/volumes/{ref}/listing", { ref: volume.name });
   if (sentDigest === digest) return undefined;
   if (volume.removedNodes !== undefined && volume.nodes.length === 0 && hadWrites !== false)
     return warnNotSent(context, folder, `the node of ${volume.name} was removed. davit status shows what to do`);

@@ -2,15 +2,11 @@
 // affects only speed: a check that reads something else gets its answer later.
 
 import type { CliContext } from "../context.ts";
+import type { StackSpec } from "../../core/model/service-spec.ts";
 
 /** `context` must share its reads. Errors are left to the check that needs the answer. */
-export async function readAhead(context: CliContext, name: string): Promise<void> {
+export async function readAhead(context: CliContext, name: string, volumes: StackSpec["volumes"] = []): Promise<void> {
   const client = await context.client();
-  const readListings = async (): Promise<unknown> => {
-    const volumes = await client("GET /v1/volumes");
-    const ofFolders = volumes.filter(({ stack, folder }) => stack === name && folder !== undefined);
-    return await Promise.all(ofFolders.map(({ id }) => client("GET /v1/volumes/{ref}/listing", { ref: id })));
-  };
   void Promise.allSettled([
     client("GET /v1/version"),
     client("GET /v1/services", { stack: name }),
@@ -19,6 +15,7 @@ export async function readAhead(context: CliContext, name: string): Promise<void
     client("GET /v1/stacks/{name}/project", { name }),
     client("GET /v1/stacks/{name}/local-paths", { name }),
     client("GET /v1/stacks/{name}/unmounted-volumes", { name }),
-    readListings(),
+    client("GET /v1/volumes"),
+    ...volumes.flatMap(({ name: ref, folder }) => (folder ? client("GET /v1/volumes/{ref}/listing", { ref }) : [])),
   ]);
 }
