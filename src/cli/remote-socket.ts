@@ -1,41 +1,45 @@
 // Finds the way to a socket on another machine, usually the coordinator's. Such a socket mostly belongs to root,
 // so other users reach it through sudo, which runs once for each SSH connection.
 
+import type { Writable } from "node:stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Connection } from "../ssh/connection.ts";
-import { dialSocket, execStream } from "../ssh/dial.ts";
+import { dialSocket, runUntilClosed } from "../ssh/dial.ts";
 import { INSTALLED_SOCKET } from "../ssh/paths.ts";
-import { quoteArgv, rootArgv } from "../ssh/quote.ts";
+import { rootArgv } from "../ssh/quote.ts";
 import { scriptArgv } from "../ssh/script.ts";
 import { formatTarget } from "../ssh/target.ts";
 import findSocketScript from "./find-socket.sh" with { type: "text" };
 import sudoSocketScript from "./sudo-socket.sh" with { type: "text" };
 
-type Output = { readonly stdout: string; readonly stderr: string };
+type FoundSocket = { readonly path: string; readonly usesSudo: boolean };
 
 /** What the two scripts print if sudo has opened a socket. */
 const SUDO_SOCKET_OUTPUT = /^denied\n(\/.+)\n/m;
-/** Without its own name in /etc/hosts, sudo waits for the DNS. */
-const SEARCH_TIMEOUT_MS = 60_000;
-/** The results by given path. A socket that sudo has opened occupies one of the few sessions that sshd allows. */
-const foundSockets = new WeakMap<Connection, Map<string, Promise<string>>>();
+/** The last search, by the path that sudo would open. Each sudo occupies one of the few sessions that sshd allows. */
+const lastSearches = new WeakMap<Connection, Map<string, Promise<FoundSocket | undefined>>>();
 
 /** Returns a path that the user may open on this connection. An empty `givenPath` means the usual places. */
 export async function findRemoteSocket(connection: Connection, givenPath: string): Promise<string> {
-  const sockets = foundSockets.get(connection) ?? new Map<string, Promise<string>>();
-  const socket = sockets.get(givenPath) ?? search(connection, givenPath);
-  foundSockets.set(connection, sockets.set(givenPath, socket));
-  // The result of a plain search is not kept: a socket that is missing now may need sudo later.
-  const forget = (): void => void sockets.delete(givenPath);
-  socket.then((path) => path.startsWith("/run/davit-sudo.") || forget(), forget);
-  return await socket;
+  const deniedPath = givenPath || INSTALLED_SOCKET;
+  const searches = lastSearches.get(connection) ?? new Map<string, Promise<FoundSocket | undefined>>();
+  // The result of a plain search is not used again: a socket that is missing now may need sudo later.
+  const found = Promise.resolve(searches.get(deniedPath)).then((last) =>
+    last?.usesSudo === true ? last : search(connection, givenPath, deniedPath),
+  );
+  const settled = found.catch(() => undefined);
+  lastSearches.set(connection, searches.set(deniedPath, settled));
+  return (await found).path;
 }
 
-async function search(connection: Connection, givenPath: string): Promise<string> {
-  const [login, deniedPath] = [formatTarget(connection.target), givenPath || INSTALLED_SOCKET];
+async function search(connection: Connection, givenPath: string, deniedPath: string): Promise<FoundSocket> {
+  const login = formatTarget(connection.target);
   const sudo = rootArgv("sudo", scriptArgv("davit-sudo", sudoSocketScript, deniedPath));
   const argv = scriptArgv("davit-socket", findSocketScript, INSTALLED_SOCKET, givenPath, ...sudo);
-  const { stdout, stderr } = await runSearch(connection, argv, givenPath).catch((cause: unknown): Output => {
+  const { stdout, stderr } = await runUntilClosed(connection, argv, {
+    readyOutput: SUDO_SOCKET_OUTPUT,
+    onOpen: (input) => endInputIfSocketOpens(connection, givenPath, input),
+  }).catch((cause: unknown) => {
     // A given path also works for a login that may only forward.
     if (givenPath !== "") return { stdout: "", stderr: "" };
     throw new DavitError("ssh_failed", `cannot look for the coordinator's socket on ${login}: ${reasonOf(cause)}`, {
@@ -53,35 +57,21 @@ async function search(connection: Connection, givenPath: string): Promise<string
       `cannot open ${deniedPath} as ${login}: permission denied, and sudo failed: ${stderr.trim() || "the session has ended"}`,
       { hint: sudoHint(connection.target.user) },
     );
-  const path = SUDO_SOCKET_OUTPUT.exec(stdout)?.[1] ?? (givenPath || stdout.trim());
-  if (path !== "") return path;
+  const sudoPath = SUDO_SOCKET_OUTPUT.exec(stdout)?.[1];
+  const path = sudoPath ?? (givenPath || stdout.trim());
+  if (path !== "") return { path, usesSudo: sudoPath !== undefined };
   throw new DavitError("unavailable", `no coordinator runs on ${login}: its socket is in none of the usual places`, {
     hint: "if it is installed there as a service, run systemctl start davit. Otherwise start it with davit up, or give the path of its socket: ssh://user@host/path/davit.sock",
   });
 }
 
-/** Resolves when the command ends, or when sudo has opened a socket. It then runs until the connection closes. */
-function runSearch(connection: Connection, argv: readonly string[], givenPath: string): Promise<Output> {
-  const { promise, resolve, reject } = Promise.withResolvers<Output>();
-  const timer = setTimeout(() => reject(new Error(`no answer in ${SEARCH_TIMEOUT_MS / 1_000} s`)), SEARCH_TIMEOUT_MS);
-  const output = { stdout: "", stderr: "" };
-  execStream(connection, quoteArgv(argv), "sh", (channel) => {
-    channel.on("data", (chunk: Buffer) => {
-      output.stdout += chunk.toString();
-      if (SUDO_SOCKET_OUTPUT.test(output.stdout)) resolve(output);
-    });
-    channel.stderr.on("data", (chunk: Buffer) => void (output.stderr += chunk.toString()));
-    // A key's forced command runs in place of the script, and may wait for the end of its input. Only sudo needs that.
-    if (givenPath !== "")
-      dialSocket(connection, givenPath).then(
-        (stream) => (stream.resume().destroy(), channel.end()),
-        () => undefined,
-      );
-    channel.once("close", (code?: number | null) =>
-      code === undefined ? reject(new Error("the connection has ended")) : resolve(output),
-    );
-  }).catch(reject);
-  return promise.finally(() => clearTimeout(timer));
+/** A key's forced command runs in place of the script, and may wait for the end of its input. Only sudo needs that open. */
+function endInputIfSocketOpens(connection: Connection, givenPath: string, input: Writable): void {
+  if (givenPath === "") return;
+  dialSocket(connection, givenPath).then(
+    (stream) => (stream.resume().destroy(), input.end()),
+    () => undefined,
+  );
 }
 
 export function sudoHint(user: string): string {

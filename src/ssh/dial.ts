@@ -2,7 +2,7 @@
 // back to running `davit agent dial` for an sshd that forbids it. OpenSSH reports "connect failed" both for forbidden
 // forwarding and for an unreachable socket, so the error does not show whether the fallback is needed.
 
-import type { Duplex } from "node:stream";
+import type { Duplex, Writable } from "node:stream";
 import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Connection } from "./connection.ts";
@@ -33,6 +33,8 @@ const sessionLimits = new WeakMap<Connection, Semaphore>();
 const connectionsWithWorkingForwarding = new WeakSet<Connection>();
 
 const DIAL_GREETING = "davit-is-connected";
+/** Without its own name in /etc/hosts, sudo waits for the DNS. */
+const READY_TIMEOUT_MS = 60_000;
 
 /** With this message, ssh2 fails the open requests of a connection that has closed. */
 const CONNECTION_CLOSED = "No response from server";
@@ -148,23 +150,32 @@ export function execStream(
   });
 }
 
+export type CommandStart = { readonly stdout: string; readonly stderr: string; readonly isReady: boolean };
+
 /**
- * Starts a command that prints one line and then waits for the end of its input, which comes when the connection closes.
- * `signal` ends it earlier. Resolves with that line. Rejects with the command's error output if it ends before.
+ * Starts a command that prints `readyOutput`, by default any line, and then waits for the end of its input, which comes
+ * when the connection closes. Resolves when it is ready, or has ended before that.
  */
-export function runUntilClosed(connection: Connection, argv: readonly string[], signal?: AbortSignal): Promise<string> {
-  return new Promise((resolve, reject) => {
-    execStream(connection, quoteArgv(argv), argv[0] ?? "", (channel) => {
-      signal?.addEventListener("abort", () => channel.end(), { once: true });
-      let [stdout, stderr] = ["", ""];
-      channel.on("data", (chunk: Buffer) => {
-        stdout += chunk.toString();
-        if (stdout.endsWith("\n")) resolve(stdout.trim());
-      });
-      channel.stderr.on("data", (chunk: Buffer) => void (stderr += chunk.toString()));
-      channel.once("close", () => reject(new Error(stderr.trim() || "the session has ended")));
-    }).catch(reject);
-  });
+export function runUntilClosed(
+  connection: Connection,
+  argv: readonly string[],
+  { readyOutput = /\n/, onOpen }: { readonly readyOutput?: RegExp; readonly onOpen?: (input: Writable) => void } = {},
+): Promise<CommandStart> {
+  const { promise, resolve, reject } = Promise.withResolvers<CommandStart>();
+  const timer = setTimeout(() => reject(new Error(`no answer in ${READY_TIMEOUT_MS / 1_000} s`)), READY_TIMEOUT_MS);
+  execStream(connection, quoteArgv(argv), argv[0] ?? "", (channel) => {
+    let [stdout, stderr] = ["", ""];
+    channel.on("data", (chunk: Buffer) => {
+      stdout += chunk.toString();
+      if (readyOutput.test(stdout)) resolve({ stdout, stderr, isReady: true });
+    });
+    channel.stderr.on("data", (chunk: Buffer) => void (stderr += chunk.toString()));
+    channel.once("close", (code?: number | null) =>
+      code === undefined ? reject(new Error("the connection has ended")) : resolve({ stdout, stderr, isReady: false }),
+    );
+    onOpen?.(channel);
+  }).catch(reject);
+  return promise.finally(() => clearTimeout(timer));
 }
 
 async function connectionEndedError({ target, closed }: Connection): Promise<DavitError> {

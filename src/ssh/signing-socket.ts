@@ -14,7 +14,8 @@ export async function forwardSigningSocket(
   path: string,
   keys: () => readonly SigningKey[],
 ): Promise<void> {
-  await runUntilClosed(connection, scriptArgv("davit-keys", holdFolderScript, dirname(path)));
+  const folder = await runUntilClosed(connection, scriptArgv("davit-keys", holdFolderScript, dirname(path)));
+  if (!folder.isReady) throw new Error(folder.stderr.trim() || "the session has ended");
   connection.client.on("unix connection", ({ socketPath }, accept) => {
     if (socketPath === path) void serveAsAgent(accept(), keys);
   });

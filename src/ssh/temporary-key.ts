@@ -21,9 +21,9 @@ export async function withTemporaryKey<Result>(
   const done = new AbortController();
   try {
     if (connection !== undefined)
-      await runUntilClosed(connection, scriptArgv("davit-key", holdKeyScript, publicKey), done.signal).catch(
-        () => undefined,
-      );
+      await runUntilClosed(connection, scriptArgv("davit-key", holdKeyScript, publicKey), {
+        onOpen: (input) => done.signal.addEventListener("abort", () => input.end()),
+      }).catch(() => undefined);
     const { agentSocket: _localSocket, ...login } = request;
     return await send({ ...login, identities: [privateKey], identitiesOnly: true });
   } finally {
