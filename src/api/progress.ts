@@ -95,7 +95,6 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     healthy: summary.healthy.length,
     updated: updatedTasks.length,
     ...(summary.activeTasks.some((task) => isRetrying(task, state.taskStatus.get(task.id))) && { isRetrying: true }),
-    ...(views.some((task) => lacksExternalVolume(state, task)) && { lacksExternalVolume: true }),
     ...failedUpdateOf(world, service, outcome),
     ...missingCertificatesOf(state, summary),
     tasks: views,
@@ -147,11 +146,6 @@ function outcomeWithoutOfflineNodes(
     desiredTaskCount === 0 ? "none of its nodes is online" : "every task on a connected node is healthy";
   const message = `${onlineText}; edge nodes that are offline get changes when they are back: ${[...names].sort().join(", ")}`;
   return { ...outcome, message };
-}
-
-function lacksExternalVolume(state: State, { desired, failureCause, volumes }: ProgressView["tasks"][number]): boolean {
-  if (desired !== "running" || failureCause !== "volume") return false;
-  return state.volume.values().some(({ name, external }) => external && volumes.includes(name));
 }
 
 /** A migration is meant to end, so it needs no advice. */

@@ -1,6 +1,6 @@
 // Decides when a CLI command stops waiting for a service. The command gives up once a task of the service has failed
 // three times in a row for the same reason. Only the command ends; the task keeps restarting. A migration has its own
-// limit. Waiting never helps a task that lacks an external volume, so that ends even a wait with --timeout. Pure.
+// limit. Pure.
 
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -13,12 +13,10 @@ type FailureStreak = { readonly attempt: number; readonly reason: string; readon
 
 export class RepeatedFailures {
   readonly #versionByService: ReadonlyMap<string, number>;
-  readonly #failFast: boolean;
   readonly #streakByTask = new Map<string, FailureStreak>();
 
   /** Only tasks of the given versions are counted. The old tasks may already have been failing before the update. */
-  constructor(versionByService: ReadonlyMap<string, number>, failFast: boolean) {
-    this.#failFast = failFast;
+  constructor(versionByService: ReadonlyMap<string, number>) {
     this.#versionByService = versionByService;
   }
 
@@ -29,20 +27,11 @@ export class RepeatedFailures {
       const isOtherServiceStarting = progress.some((other) => other !== service && this.#isStarting(other));
       const counts = this.#newTasks(service).map((task) => ({
         task,
-        count: this.#updateFailureCount(task, isOtherServiceStarting && service.lacksExternalVolume !== true),
+        count: this.#updateFailureCount(task, isOtherServiceStarting),
       }));
       if (service.done || service.state !== "converging") return service;
-      // The first failure may be from before the user created the volume.
-      const blocked = counts.find(({ task, count }) => count > 1 && task.failureCause === "volume");
-      if (blocked !== undefined && service.lacksExternalVolume === true)
-        return {
-          ...service,
-          done: true,
-          ok: false,
-          message: `${blocked.task.name} cannot start without its volume`,
-        };
       const failing = counts.find(({ task, count }) => count >= MAX_IDENTICAL_FAILURES && hasAttemptFailed(task));
-      if (failing === undefined || !this.#failFast || service.isRetrying === true) return service;
+      if (failing === undefined || service.isRetrying === true) return service;
       const message = `${failing.task.name} failed ${failing.count} times in a row; davit keeps restarting it`;
       return { ...service, done: true, ok: false, message };
     });

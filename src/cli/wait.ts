@@ -231,7 +231,7 @@ async function followProgress(
 ): Promise<void> {
   const ids = services.map(({ id }) => id);
   const outage = new OutageTracker(context, (line) => printer.printLine(line));
-  const failures = new RepeatedFailures(expectedVersions(services), options.failFast);
+  const failures = new RepeatedFailures(options.failFast ? expectedVersions(services) : new Map());
   while (!signal.aborted) {
     try {
       const client = await context.client();

@@ -124,8 +124,6 @@ export const progressSchema = z
     awaitedDependency: optional(text),
     /** Set for a job. Its counts are those of completed tasks. */
     isJob: optional(z.boolean()),
-    /** Set while a task that mounts an external volume cannot get its volumes. */
-    lacksExternalVolume: optional(z.boolean()),
     /** Set while a service that others wait for has failed, and has attempts left. */
     isRetrying: optional(z.boolean()),
     /**

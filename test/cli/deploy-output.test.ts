@@ -94,7 +94,7 @@ test("on a terminal, a completed migration does not count as a missing task, and
 });
 
 test.each([true, false])(
-  "a volume that a task cannot get ends a deployment with --timeout only if it is external (%s)",
+  "a deployment names a missing volume at once, and waits for it until its --timeout (external: %s)",
   async (external) => {
     const file = `{ name: shop, services: { db: { image: db, volumes: [data:/d] } }, volumes: { data: { external: ${external} } } }`;
     const { harness, backend } = await localProject("", { "compose.yaml": file });
@@ -102,13 +102,13 @@ test.each([true, false])(
     const done = cli.run("deploy", "--timeout", "1m");
     await until(() => cli.hasProgress);
     backend.model.planUntilIdle();
-    for (const attempt of [1, 2]) {
+    for (const attempt of [1, 2, 3, 4]) {
       cli.stderr = "";
       for (const { id } of backend.model.state.task.values())
         backend.model.status(id, { state: "rejected", failureCause: "volume", reason: "no volume", attempt });
       await until(() => cli.stderr.includes("no volume"));
     }
     cli.elapse(60_000);
-    expect(await done).toBe(external ? 6 : 5);
+    expect(await done).toBe(5);
   },
 );

@@ -114,19 +114,3 @@ test("a failure that heals takes one line, without the task's output", async () 
   const { stderr } = await waitThrough(crashes(["exit code 1", "exit code 1"]).map((web) => [web]));
   expect(stderr).toMatch(/^ {2}… web .*exit code 1\n {2}✓ web .*\n$/);
 });
-
-test("a missing external volume ends even a wait with --timeout, unless the next attempt finds it", async () => {
-  const reason = "external volume data is not on n1: create it";
-  const steps = [1, 2].map((attempt) => [
-    {
-      ...serviceWith("web", { state: "rejected", attempt, reason, failureCause: "volume" }),
-      lacksExternalVolume: true,
-    },
-    serviceWith("db", {}),
-  ]);
-  expect((await waitThrough(steps, { timeout: 300_000 })).error).toMatchObject({
-    code: "rollout_failed",
-    details: [{ message: reason }],
-  });
-  expect((await waitThrough(steps.slice(1))).error).toBeUndefined();
-});
