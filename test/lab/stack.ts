@@ -29,13 +29,14 @@ export class LabStack {
     services: Readonly<Record<string, ServiceText>>,
     more: readonly string[] = [],
     volumes: VolumeTexts = [],
+    onOutput: (text: string) => void = () => undefined,
   ): Promise<CommandResult> {
     const text = JSON.stringify({
       name: this.name,
       services,
       volumes: Array.isArray(volumes) ? Object.fromEntries(volumes.map((volume: string) => [volume, {}])) : volumes,
     });
-    return this.cluster.coordinator.cli(["deploy", "-f", "-", "--name", this.name, ...more], { stdin: text });
+    return this.cluster.coordinator.cli(["deploy", "-f", "-", "--name", this.name, ...more], { stdin: text, onOutput });
   }
 
   /** Deploys the stack. Throws unless all services become healthy. */

@@ -109,10 +109,12 @@ test.concurrent("a task with data outlasts its failing first checks, but its upd
     healthcheck: { test: "test -e /tmp/done", interval: "1s", retries: 1 },
     "x-davit": { update: { progress_deadline: "30s" } },
   };
-  const deployment = stack.deploy({ db }, [], ["data"]);
+  let output = "";
+  const deployment = stack.deploy({ db }, [], ["data"], (text) => (output += text));
   await waitUntil("status says what it waits for", WAIT_MS, async () =>
     /import_db\.1: waits until its\s+health/.test(await status()),
   );
+  await waitUntil("the deployment says why it is late", WAIT_MS, () => output.includes("because it has data"));
   await exec("import_db", "touch /tmp/done");
   const { exitCode, stderr } = await deployment;
   expect([exitCode, stderr]).toEqual([0, expect.stringContaining("not restarted because it has data")]);
@@ -149,10 +151,12 @@ test.concurrent("a second deployment lets a running migration finish", async () 
   const numbered = (n: number): Services => release(`until test -e /data/go; do sleep 1; done; echo ${n} >>/data/log`);
   await stack.deploy(numbered(1), ["--detach"], ["data"]);
   await stack.untilHealthy("migrate", 1);
-  const second = stack.deploy(numbered(2), [], ["data"]);
+  let output = "";
+  const second = stack.deploy(numbered(2), [], ["data"], (text) => (output += text));
   await waitUntil("the update waits", WAIT_MS, async () =>
     (await davit("rollout", "ls", "--json")).includes("earlier run"),
   );
+  await waitUntil("the deployment says why it is late", WAIT_MS, () => output.includes("earlier run"));
   const [task = expect.fail()] = await stack.tasks("migrate");
   await lab.on(task.node ?? "", `docker exec -d ${task.containerId} touch /data/go`);
   const { exitCode, stderr } = await second;
@@ -171,7 +175,7 @@ test.concurrent("a migration is repeated as its restart policy asks, and not aft
     ["data"],
   );
   expect([exitCode, stderr]).toEqual([6, expect.stringContaining("no such table")]);
-  await stack.untilReason("migrate", /restart condition is 'none'/);
+  await stack.untilReason("migrate", /it gets no further attempt/);
   await stack.mustDeploy(flaky("/data/update"), ["data"]);
   expect(await exec("again_web", "cat /data/log")).toBe("ran");
 });

@@ -88,7 +88,15 @@ test("if the coordinator's host cannot reach a host, the error names both ends a
 test("runs that are stopped after the upload, after the installation and in the joins leave one coordinator", async () => {
   await lab.on("n3", `echo "DenyUsers admin@${lab.ip("n1")}" >${DENY_FILE} && systemctl reload ssh`);
   for (const host of ["n2", "n3"]) await lab.copy(BINARY, host, AGENT_BINARY);
+  // The installation can begin before the kill arrives. A file in the place of its folder keeps it for the next run.
+  await lab.on("n1", `touch ${INSTALLED_DATA_DIR}`);
   await stopInitAt("uploaded", "kill");
+  await waitUntil(
+    "the killed run has left n1",
+    60_000,
+    async () => !/sshd: admin|davit install/.test(await lab.on("n1", "ps -eo args")),
+  );
+  await lab.on("n1", `rm ${INSTALLED_DATA_DIR}`);
   await stopInitAt("coordinator: ", "kill");
   await stopInitAt("connect: ", "disconnect");
   await stopInitAt("preflight: ", "interrupt");

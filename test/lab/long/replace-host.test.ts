@@ -57,7 +57,8 @@ async function addFreshHost(host: string): Promise<void> {
 async function addAndAgree(argv: readonly string[]): Promise<string> {
   const command = [BINARY, ...argv, "--ssh-config", sshConfig].join(" ");
   const options = { env: survivor.environment, timeoutMs: TIMEOUT_MS };
-  return await runOrThrow(["sh", "-c", 'echo y | script -qec "$0" /dev/null', command], options);
+  const screen = await runOrThrow(["sh", "-c", 'echo y | script -qec "$0" /dev/null', command], options);
+  return screen.replaceAll(/\s+/g, " ");
 }
 
 test("the command from davit status replaces the primary's reinstalled host, and its database waits for data", async () => {
