@@ -224,7 +224,7 @@ describe("restarts of the agent, the engine and the host", () => {
     expect(world.status(1)).toMatchObject({
       state: "failed",
       exhausted: true,
-      reason: "the host rebooted; restart condition is 'none'",
+      reason: "the host rebooted; it gets no further attempt",
     });
   });
 
