@@ -63,6 +63,7 @@ export type AppOptions = {
   readonly withStackTraces: boolean;
   /** Print errors as JSON. */
   readonly asJson: boolean;
+  readonly errorColumns?: number | undefined;
   /** The command line arguments, for error messages that quote them. */
   readonly args?: readonly string[];
 };
@@ -87,8 +88,9 @@ const ROOT_DOCS = {
   hideRoute: { standbyHost: true },
 };
 
-export function buildCli({ withStackTraces, asJson, args = [] }: AppOptions): Application<CliContext> {
-  const render = (error: unknown): string => (asJson ? renderErrorAsJson(error) : renderError(error, withStackTraces));
+export function buildCli({ withStackTraces, asJson, errorColumns, args = [] }: AppOptions): Application<CliContext> {
+  const render = (error: unknown): string =>
+    asJson ? renderErrorAsJson(error) : renderError(error, withStackTraces, errorColumns);
   const root = rootRoutes();
   return buildApplication<CliContext>(
     root,

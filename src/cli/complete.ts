@@ -3,7 +3,7 @@
 
 import { proposeCompletions } from "@stricli/core";
 import { buildCli } from "./app.ts";
-import { type CliContext, printResult } from "./context.ts";
+import { type CliContext, printVerbatim } from "./context.ts";
 
 /**
  * The last item of `typedWords` is the word being typed, which may be empty. Never fails: after an error it prints
@@ -14,7 +14,7 @@ export async function complete(context: CliContext, typedWords: readonly string[
   try {
     const proposals = await proposeCompletions(app, typedWords.length === 0 ? [""] : typedWords, context);
     const completions = proposals.map(({ completion }) => completion).filter((word) => word !== "--" && word !== "-h");
-    if (completions.length > 0) printResult(context, completions.join("\n"));
+    if (completions.length > 0) printVerbatim(context, completions.join("\n"));
   } catch {
     // Unknown command: print nothing, so that the shell completes file names.
   }

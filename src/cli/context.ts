@@ -8,6 +8,7 @@ import { describeCluster, isNamedOrRemote } from "./clusters/choose-cluster.ts";
 import type { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { booleanFlag } from "./flags.ts";
 import { toSafeJson } from "./render/sanitize.ts";
+import { wrapLines } from "./render/wrap.ts";
 import type { DavitClient } from "../client/types.ts";
 import type { Restorer } from "../ports/restorer.ts";
 import type { CoordinatorHost } from "./upgrade/coordinator-host.ts";
@@ -93,14 +94,24 @@ export interface CliContext extends CommandContext {
   readonly onInterrupt: (listener: () => void) => () => void;
 }
 
-/** Writes a line to standard output. */
+/** Returns the width of the stream's terminal, or undefined for a pipe. */
+export function columnsOf(terminal: Terminal, stream: StreamName): number | undefined {
+  return terminal.isTty[stream] ? terminal.size().columns : undefined;
+}
+
+/** Writes a line to standard output, wrapped for a terminal. */
 export function printResult(context: CliContext, text: string): void {
+  printVerbatim(context, wrapLines(text, columnsOf(context.terminal, "stdout")));
+}
+
+/** Writes a line that a program reads to standard output. It is never wrapped. */
+export function printVerbatim(context: CliContext, text: string): void {
   context.process.stdout.write(`${text}\n`);
 }
 
 /** Writes a line to standard error, for everything that is not the command's result. */
 export function printInfo(context: CliContext, text: string): void {
-  context.process.stderr.write(`${text}\n`);
+  context.process.stderr.write(`${wrapLines(text, columnsOf(context.terminal, "stderr"))}\n`);
 }
 
 /**
@@ -113,7 +124,7 @@ export function printTargetCluster(context: CliContext): void {
 
 /** Prints a value as JSON, for `--json`. */
 export function printJson(context: CliContext, value: unknown): void {
-  printResult(context, toSafeJson(value, 2));
+  printVerbatim(context, toSafeJson(value, 2));
 }
 
 /** Asks a yes/no question. Returns true only for "y" or "yes". */

@@ -49,6 +49,7 @@ function createRunOptions({ restorer, upCommandHelp }: CoordinatorDependencies, 
   return {
     contextFor: (flags) => createProcessContext(flags, { loadNextRunTime, restorer }, output.write),
     writeError: (text) => void process.stderr.write(text),
+    errorColumns: process.stderr.columns || undefined,
     showStackTrace: process.env["DAVIT_DEBUG"] === "1",
     upCommandHelp,
   };

@@ -11,8 +11,9 @@ import { MAX_TIMEOUT_MS } from "../ports/clock.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { addressesOf, connectTo, type CoordinatorAddress, needsToken } from "./connect.ts";
-import type { CliContext, StreamName, Terminal } from "./context.ts";
+import { type CliContext, columnsOf, type StreamName, type Terminal } from "./context.ts";
 import { throwIfOnlyNode } from "./node/local-node.ts";
+import { wrapLines } from "./render/wrap.ts";
 import { waitingForRateLimit } from "../ports/rate-limit.ts";
 
 /** The size to assume if a terminal does not report one. */
@@ -35,7 +36,9 @@ export function createProcessContext(
   const cluster = new ClusterSelection(flags, process.env);
   let stdin: Promise<string> | undefined;
   const addresses = (): readonly CoordinatorAddress[] => addressesOf(cluster.current, process.env);
-  const inform = (message: string): void => void process.stderr.write(`${message}\n`);
+  const terminal = processTerminal(writeOut);
+  const wrap = (text: string): string => wrapLines(text, columnsOf(terminal, "stderr"));
+  const inform = (message: string): void => void process.stderr.write(`${wrap(message)}\n`);
   const connect = (to: readonly CoordinatorAddress[]): Promise<DavitClient> => {
     const [first] = to;
     if (!cluster.current.host && first?.kind === "socket") throwIfOnlyNode(first.path, NODE_FILE);
@@ -53,7 +56,7 @@ export function createProcessContext(
     isTerminal,
     hasColor: { stdout: hasColor("stdout"), stderr: hasColor("stderr") },
     canPrompt: process.stdin.isTTY && process.stderr.isTTY,
-    terminal: processTerminal(writeOut),
+    terminal,
     nowMs: () => Date.now(),
     loadNextRunTime,
     setTimer: (delayMs, run) => {

@@ -18,6 +18,8 @@ export type RunOptions = {
   readonly contextFor: (flags: ClusterFlags) => CliContext;
   /** Prints errors that occur before a `CliContext` exists. */
   readonly writeError: (text: string) => void;
+  /** The width of the terminal that shows errors. Undefined for a pipe. */
+  readonly errorColumns: number | undefined;
   /** Print stack traces of errors. */
   readonly showStackTrace: boolean;
   /** Returns the coordinator's own help text, for `davit help up` and `davit --host … up --help`. */
@@ -27,6 +29,7 @@ export type RunOptions = {
 /** Resolves with the exit code; never rejects. */
 export async function runCommandLine(argv: readonly string[], options: RunOptions): Promise<number> {
   const asJson = argv.includes("--json");
+  const { showStackTrace, errorColumns } = options;
   try {
     if (argv[0] === "__complete") return await runCompletion(argv.slice(argv[1] === "--" ? 2 : 1), options);
     const { wantsJson, args, helpTopic, ...flags } = prepareArguments(argv);
@@ -35,7 +38,7 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
       context.process.stdout.write(await options.upCommandHelp());
       return EXIT.ok;
     }
-    const app = buildCli({ withStackTraces: options.showStackTrace, asJson: wantsJson, args });
+    const app = buildCli({ withStackTraces: showStackTrace, asJson: wantsJson, errorColumns, args });
     if (helpTopic !== undefined) {
       const { renderTopic } = await import("./manual/topics.ts");
       const text = renderTopic(helpTopic, app.root);
@@ -49,7 +52,8 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
     await run(app, args, context);
     return exitCodeFromStricli(context.process.exitCode);
   } catch (error) {
-    options.writeError(sanitize(`${asJson ? renderErrorAsJson(error) : renderError(error, options.showStackTrace)}\n`));
+    const text = asJson ? renderErrorAsJson(error) : renderError(error, showStackTrace, errorColumns);
+    options.writeError(sanitize(`${text}\n`));
     return EXIT.usage;
   }
 }

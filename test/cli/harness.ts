@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import type { Cluster, ClusterFlags } from "../../src/cli/clusters/choose-cluster.ts";
 import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
 import type { DavitClient } from "../../src/client/types.ts";
-import type { CliContext, StreamName, Terminal } from "../../src/cli/context.ts";
+import { type CliContext, columnsOf, type StreamName, type Terminal } from "../../src/cli/context.ts";
 import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts";
 import type { Restorer } from "../../src/ports/restorer.ts";
 import { createNextRunCalculator } from "../../src/system/calendar.ts";
@@ -62,6 +62,7 @@ export class Harness {
     return await runCommandLine(argv, {
       contextFor: (flags) => this.context(flags),
       writeError: (text) => this.#write("stderr", text),
+      errorColumns: columnsOf(this.#terminal(), "stderr"),
       showStackTrace: false,
       upCommandHelp: async () => UP_HELP,
     });

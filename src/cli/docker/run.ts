@@ -7,7 +7,7 @@ import { constants, homedir, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type DockerServer, serveDockerApi } from "../../docker-api/server.ts";
-import { type CliContext, printInfo, printResult } from "../context.ts";
+import { type CliContext, printInfo, printVerbatim } from "../context.ts";
 
 /** With these variables, docker would use another server, or TLS on the socket. */
 const CONNECTION_VARIABLES = new Set(["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"]);
@@ -40,7 +40,7 @@ export async function serveUntilInterrupted(context: CliContext, socket: string 
   const path = resolve(context.cwd, socket ?? join(XDG_RUNTIME_DIR || HOME || homedir(), "davit-docker.sock"));
   const server = await serve(context, path);
   printInfo(context, "the Docker API runs until you press Ctrl-C. Set this variable in another terminal:");
-  printResult(context, `DOCKER_HOST=unix://${path}`);
+  printVerbatim(context, `DOCKER_HOST=unix://${path}`);
   await new Promise<void>((interrupted) => void context.onInterrupt(interrupted));
   await server.stop();
 }

@@ -2,9 +2,10 @@
 
 import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "../../core/model/errors.ts";
 import { sanitize, toSafeJson } from "./sanitize.ts";
+import { wrapLines } from "./wrap.ts";
 
 /** Returns the text for standard error, without a trailing line break. */
-export function renderError(error: unknown, withStack: boolean): string {
+export function renderError(error: unknown, withStack: boolean, columns?: number): string {
   const lines = [`davit: ${sanitize(reasonOf(error))}`];
   if (error instanceof DavitError) {
     if (!hasRedundantDetail(error)) lines.push(...error.details.map(renderDetail));
@@ -13,7 +14,7 @@ export function renderError(error: unknown, withStack: boolean): string {
     lines.push("  hint: this is a bug in davit; set DAVIT_DEBUG=1 to see where it happened");
   }
   if (withStack && error instanceof Error && error.stack !== undefined) lines.push(error.stack);
-  return lines.join("\n");
+  return wrapLines(lines.join("\n"), columns);
 }
 
 /** Returns true if the error has a single detail that only repeats its message and hint. */

@@ -3,6 +3,7 @@
 import type { StreamName, Terminal } from "../context.ts";
 import { sanitizeKeepingColors } from "./sanitize.ts";
 import { truncate } from "./table.ts";
+import { wrapLines } from "./wrap.ts";
 
 /** Its `write` is unfiltered, because moving the cursor needs escape sequences. */
 type LiveLinesTerminal = Pick<Terminal, "write" | "size">;
@@ -27,7 +28,7 @@ export class LiveLines {
   /** Prints a permanent line above the live lines, and optionally replaces the live lines too. */
   print(line: string, lines: readonly string[] = this.#lines): void {
     this.#lines = lines;
-    this.#draw(`${line}\n`);
+    this.#draw(`${wrapLines(line, this.#terminal.size().columns)}\n`);
   }
 
   /** Removes the live lines. */

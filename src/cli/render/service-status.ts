@@ -21,6 +21,7 @@ const STATE_LABELS: Readonly<Partial<Record<ProgressView["state"], string>>> = {
 /** Returns a few words, such as "2 of 2 healthy on n1, n2". */
 export function statusOf(service: ProgressView): string {
   const { state, result, done, ok, desired, healthy, updated, message, tasks } = service;
+  if (result === "completed") return completedStatusOf(service);
   const label = result ?? STATE_LABELS[state];
   if (label !== undefined) return label;
   if (done && !ok) return failedStatusOf(service);
@@ -28,9 +29,17 @@ export function statusOf(service: ProgressView): string {
   if (dependency !== undefined) return `waiting for ${dependency}`;
   if (desired === 0 || tasks.some(({ run }) => run !== undefined) || service.isJob === true)
     return message.split(/[:;] /)[0] ?? "";
-  if (done) return hasCompleted(service) ? "completed" : `${healthy} of ${desired} healthy${describeNodes(tasks)}`;
+  if (done)
+    return hasCompleted(service)
+      ? completedStatusOf(service)
+      : `${healthy} of ${desired} healthy${describeNodes(tasks)}`;
   if (state === "watching") return `${healthy} of ${desired} healthy, monitoring`;
   return `${updated} of ${desired} ${healthy > updated ? "updated" : "healthy"}`;
+}
+
+/** A message such as "completed earlier" takes the place of the status, which it would repeat. */
+function completedStatusOf({ message }: ProgressView): string {
+  return /^completed [^;]+/.exec(message)?.[0] ?? "completed";
 }
 
 function failedStatusOf({ state, failedDependency }: ProgressView): string {

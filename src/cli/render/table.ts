@@ -1,7 +1,8 @@
 // Formats tables. Each column is as wide as its widest cell, with two spaces between columns. A pipe gets all columns,
 // and one line for each row. On a terminal, the table is fitted to the width (fit-table.ts). Pure.
 
-import type { CliContext } from "../context.ts";
+import { withShortReferences } from "../../core/model/image.ts";
+import { type CliContext, columnsOf } from "../context.ts";
 import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 import { toSingleLine } from "./sanitize.ts";
 import { wrapWords } from "./wrap.ts";
@@ -13,7 +14,7 @@ const NOTE_INDENT = "    ";
 
 /** Returns the width for a table on standard output, or undefined for a pipe. */
 export function tableWidth({ terminal }: Pick<CliContext, "terminal">): number | undefined {
-  return terminal.isTty.stdout ? terminal.size().columns : undefined;
+  return columnsOf(terminal, "stdout");
 }
 
 /**
@@ -26,8 +27,10 @@ export function renderTable(
   width?: number,
   dispensable: readonly string[] = [],
 ): string {
-  const textOf = (cell: Cell = ""): string =>
-    toSingleLine(typeof cell === "string" ? cell : width === undefined ? cell.pipe : cell.terminal);
+  const textOf = (cell: Cell = ""): string => {
+    const { pipe, terminal } = typeof cell === "string" ? { pipe: cell, terminal: cell } : cell;
+    return toSingleLine(width === undefined ? pipe : withShortReferences(terminal));
+  };
   const columns = heading.map((name, index) => ({ name, cells: rows.map((row) => textOf(row[index])) }));
   if (width === undefined || rows.length === 0) return renderLines(columns).join("\n");
   const { inRow, notes } = fitColumns(columns, width, dispensable);

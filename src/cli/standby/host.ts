@@ -12,7 +12,7 @@ import { MEMBER_FILE, type MemberIdentity } from "../../core/pair/pair-record.ts
 import type { StandbyRemoval, StandbyRemovalResult, StandbySetup, StandbySetupResult } from "../../core/pair/set-up.ts";
 import { readFileOrEmpty } from "../../ssh/local-file.ts";
 import { connectTo } from "../connect.ts";
-import { type CliContext, printResult } from "../context.ts";
+import { type CliContext, printVerbatim } from "../context.ts";
 import { singleRefArgument } from "../refs.ts";
 import { installBinary, removeInstalledBinaries } from "../system/install-binary.ts";
 import {
@@ -60,8 +60,8 @@ export const standbyHost = buildCommand<Record<never, never>, [string], CliConte
     // The umask inherited from the agent would make the unit and options files unreadable for other users.
     process.umask(0o022);
     const request: unknown = JSON.parse(await this.readStdin());
-    if (verb === "rm") return printResult(this, JSON.stringify(removeStandby(request as StandbyRemoval)));
-    return printResult(this, JSON.stringify(await addStandby(this, request as StandbySetup)));
+    if (verb === "rm") return printVerbatim(this, JSON.stringify(removeStandby(request as StandbyRemoval)));
+    return printVerbatim(this, JSON.stringify(await addStandby(this, request as StandbySetup)));
   },
 });
 

@@ -13,6 +13,7 @@ import {
   printTargetCluster,
   printInfo,
   printResult,
+  printVerbatim,
   printJson,
 } from "../context.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
@@ -137,12 +138,17 @@ async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
   };
   try {
     for await (const event of client.events(options, abort.signal))
-      if (Date.parse(event.at) < untilMs) printResult(this, flags.json ? toSafeJson(event) : renderEvent(event));
+      if (Date.parse(event.at) < untilMs) printEvent(this, event, flags.json);
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
     removeInterruptListener();
   }
+}
+
+function printEvent(context: CliContext, event: EventView, asJson: boolean): void {
+  if (asJson) printVerbatim(context, toSafeJson(event));
+  else printResult(context, renderEvent(event));
 }
 
 function renderEvent(event: EventView): string {

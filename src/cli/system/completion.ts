@@ -3,7 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, printResult } from "../context.ts";
+import { type CliContext, printVerbatim } from "../context.ts";
 import fish from "./completions/davit.fish" with { type: "text" };
 import bash from "./completions/davit.sh" with { type: "text" };
 import zsh from "./completions/davit.zsh" with { type: "text" };
@@ -34,7 +34,7 @@ export const completion = buildCommand<Record<never, never>, [Shell], CliContext
     flags: {},
   },
   func(_flags, shell) {
-    printResult(this, COMPLETION_SCRIPTS[shell]);
+    printVerbatim(this, COMPLETION_SCRIPTS[shell]);
   },
 });
 

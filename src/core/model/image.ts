@@ -122,6 +122,11 @@ export function shortReference(image: string): string {
     : image;
 }
 
+/** Shortens all references of stored images in a text, such as a message from Docker. */
+export function withShortReferences(text: string): string {
+  return text.replaceAll(/davit\.invalid\/[\w./-]+:[\w.-]+-[0-9a-f]{32}\b/g, shortReference);
+}
+
 /** Splits "team/app:1@sha256:…" into the name with its tag, and the digest. */
 export function splitDigest(image: string): { readonly name: string; readonly digest: string | undefined } {
   const [name = "", digest] = image.split("@");

@@ -1,15 +1,8 @@
 // Finds the commands in the text of a remedy, so that the page can offer them for copying. Pure.
 
-/** They tell a command from a sentence such as "davit tries again". */
-const DAVIT_COMMANDS =
-  `backup certificate completion context cp dashboard deploy docker down events exec export function
-  grant image ingress init install ipv6 job join limits log-retention logs lookup node notify
-  port-forward ps rebalance recovery-key registry relay restart restore rollback rollout run scale
-  secret service site stack standby start status stop swarm takeover token top up upgrade version
-  volume`.split(/\s+/);
-const START = `(?:sudo )?(?:davit (?:${DAVIT_COMMANDS.join("|")})|systemctl|journalctl|docker system|df -h)`;
-/** A command ends at punctuation, or before one of these words. */
-const PROSE = "again|and|can|first|for|if|in|instead|lists|on|or|says|shows|tests|there|to|which|with";
+import { DAVIT_COMMANDS, PROSE } from "../../client/command-words.ts";
+
+const START = `(?:sudo )?(?:davit (?:${DAVIT_COMMANDS})|systemctl|journalctl|docker system|df -h)`;
 const WORD = String.raw`(?:(?<=[ ='])'[^']*'|\\'|[^\s'().,;:]|[.,:](?=[^\s)']))+`;
 const ARGUMENTS = String.raw`(?: (?!&&|(?:${PROSE})(?:[\s,;:)]|\.?$|\. ))${WORD})*`;
 /** Double quotes and square brackets hold a user's values, so the search skips them. */
