@@ -19,24 +19,28 @@ const MAX_MANIFESTS = 1_000;
 /** Larger entries can only be layers. */
 const MAX_SMALL_ENTRY_BYTES = MAX_JSON_BYTES;
 
-/** Returns those of the layers' digests that the caller will read. */
-export type SelectNeeded = (digests: readonly string[]) => Promise<readonly string[]>;
 type Range = { readonly start: number; readonly sizeBytes: number };
 
 export type ArchivedImage = ImageContent & { readonly names: readonly string[] };
 export type Archive = BlobSource &
   AsyncDisposable & { readonly images: readonly ArchivedImage[]; read(blob: ImageBlob, offset: number): ByteStream };
 
+/** Thrown on an attempt to read a layer that `readArchive` has skipped. */
+export class SkippedLayerError extends Error {}
+
 /**
  * Unpacks an archive into a temporary file in `folder`. Throws `invalid_input`, `too_large`, `storage_failed`, or a
- * DavitError from `bytes`. Large layers that `selectNeeded` leaves out are neither decompressed nor hashed, so their
- * size and content are those in the archive.
+ * DavitError from `bytes`. Large layers whose digests are in `skipped` cannot be read, and have the size that they
+ * have in the archive.
  */
-export async function readArchive(bytes: ByteStream, folder: string, selectNeeded?: SelectNeeded): Promise<Archive> {
+export async function readArchive(
+  bytes: ByteStream,
+  folder: string,
+  skipped: ReadonlySet<string> = new Set(),
+): Promise<Archive> {
   const files = new UnpackedFiles(await openTemporaryFile(folder), folder);
   try {
-    const layers = await unpack(bytes, files, selectNeeded === undefined ? Infinity : MAX_SMALL_ENTRY_BYTES);
-    if (selectNeeded !== undefined && layers.size > 0) await addLayers(files, layers, selectNeeded);
+    await addLayers(files, await unpack(bytes, files, skipped), skipped);
     return Object.assign(files, { images: await readImages(files) });
   } catch (cause) {
     await files[Symbol.asyncDispose]();
@@ -63,6 +67,7 @@ function writeError(folder: string, cause: unknown): DavitError {
 class UnpackedFiles implements BlobSource {
   readonly digestByName = new Map<string, string>();
   readonly #ranges = new Map<string, Range>();
+  readonly skippedSizes = new Map<string, number>();
   readonly #file: FileHandle;
   readonly #folder: string;
   #end = 0;
@@ -77,7 +82,7 @@ class UnpackedFiles implements BlobSource {
   async add(name: string, bytes: ByteStream): Promise<void> {
     const hash = createHash("sha256");
     const range = await this.append(bytes, hash);
-    this.register(name, `sha256:${hash.digest("hex")}`, range);
+    this.#register(name, `sha256:${hash.digest("hex")}`, range);
   }
 
   /** Like `add`, for bytes that `append` has stored. */
@@ -89,7 +94,7 @@ class UnpackedFiles implements BlobSource {
     }
     const hash = createHash("sha256");
     for await (const chunk of read(range.sizeBytes)) hash.update(chunk);
-    this.register(name, `sha256:${hash.digest("hex")}`, range);
+    this.#register(name, `sha256:${hash.digest("hex")}`, range);
   }
 
   async append(bytes: ByteStream, hash?: Hash): Promise<Range> {
@@ -104,16 +109,17 @@ class UnpackedFiles implements BlobSource {
     return { start, sizeBytes: this.#end - start };
   }
 
-  register(name: string, digest: string, range: Range): void {
+  #register(name: string, digest: string, range: Range): void {
     this.digestByName.set(posix.normalize(name), digest);
     this.#ranges.set(digest, range);
   }
 
   async sizeOf(digest: string): Promise<number | undefined> {
-    return this.#ranges.get(digest)?.sizeBytes;
+    return this.#ranges.get(digest)?.sizeBytes ?? this.skippedSizes.get(digest);
   }
 
   read({ digest, sizeBytes }: ImageBlob, offset = 0): ByteStream {
+    if (this.skippedSizes.has(digest)) throw new SkippedLayerError(`the layer ${digest} was skipped`);
     const start = this.#ranges.get(digest)?.start ?? this.#end;
     return readRange(this.#file, start + offset, start + sizeBytes);
   }
@@ -123,11 +129,11 @@ class UnpackedFiles implements BlobSource {
   }
 }
 
-/** Entries above `maxAddedBytes` are only stored, and returned by name. */
+/** Entries that may turn out to be skipped layers are only stored, and returned by name. */
 async function unpack(
   bytes: ByteStream,
   files: UnpackedFiles,
-  maxAddedBytes: number,
+  skipped: ReadonlySet<string>,
 ): Promise<ReadonlyMap<string, Range>> {
   const stored = new Map<string, Range>();
   let count = 0;
@@ -136,23 +142,32 @@ async function unpack(
       throw new DavitError("too_large", `it has more than ${MAX_ENTRIES} files, so it is not an image`);
     // skip links: they point to a duplicate layer, which is found by its digest anyway
     if (!isFile) continue;
-    if (sizeBytes > maxAddedBytes) stored.set(posix.normalize(name), await files.append(content));
-    else await files.add(name, decompressed(content));
+    // Since Docker 25, the name of an uncompressed layer is its digest.
+    const digest = name.replace("blobs/sha256/", "sha256:");
+    if (skipped.size === 0 || sizeBytes <= MAX_SMALL_ENTRY_BYTES) await files.add(name, decompressed(content));
+    else if (skipped.has(digest)) files.skippedSizes.set(digest, await countBytes(content));
+    else stored.set(posix.normalize(name), await files.append(content));
   }
   return stored;
+}
+
+async function countBytes(bytes: ByteStream): Promise<number> {
+  let count = 0;
+  for await (const chunk of bytes) count += chunk.length;
+  return count;
 }
 
 async function addLayers(
   files: UnpackedFiles,
   layers: ReadonlyMap<string, Range>,
-  selectNeeded: SelectNeeded,
+  skipped: ReadonlySet<string>,
 ): Promise<void> {
+  if (layers.size === 0) return;
   const digestByName = await readDeclaredDigests(files);
-  const needed = await selectNeeded([...digestByName.values()]);
   for (const [name, range] of layers) {
     const digest = digestByName.get(name);
-    if (digest === undefined || needed.includes(digest)) await files.addStored(name, range);
-    else files.register(name, digest, range);
+    if (digest !== undefined && skipped.has(digest)) files.skippedSizes.set(digest, range.sizeBytes);
+    else await files.addStored(name, range);
   }
 }
 

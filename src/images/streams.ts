@@ -62,6 +62,20 @@ async function* pipeThrough(bytes: ByteStream, transform: Transform): AsyncGener
   }
 }
 
+/** Joins the small chunks of a pipe, because each chunk costs every later step about the same time. */
+export async function* inLargeChunks(bytes: ByteStream): AsyncGenerator<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of bytes) {
+    chunks.push(chunk);
+    size += chunk.length;
+    if (size < CHUNK_BYTES) continue;
+    yield Buffer.concat(chunks.splice(0));
+    size = 0;
+  }
+  if (size > 0) yield Buffer.concat(chunks);
+}
+
 /** Reads a file from `start` up to, but not including, `end`. Throws if the file is shorter. */
 export async function* readRange(file: FileHandle, start: number, end: number): AsyncGenerator<Uint8Array> {
   for (let position = start; position < end;) {

@@ -9,7 +9,7 @@ import { hashSources } from "../../src/cli/stack/sources-hash.ts";
 import { createClient } from "../../src/client/client.ts";
 import type { BuildSpec } from "../../src/compose/spec/build.ts";
 import { VERSION_HISTORY_LIMIT } from "../../src/core/model/records.ts";
-import { digestOf } from "../images/archives.ts";
+import { classicFiles, configOf, digestOf, layerOf, tarOf } from "../images/archives.ts";
 import { localFolder, localProject } from "./local-project.ts";
 
 const GOES_BACK = "deploy: {update_config: {failure_action: rollback}}";
@@ -115,8 +115,47 @@ test("identical builds run once, and are sent even if another build takes their 
   write(".docker/calls", "");
   write(".docker/before-save", "echo three | tee tag-shop_* > /dev/null");
   expect((await davit("deploy -d --build")).said).toContain("nothing to change");
-  expect(readFileSync(join(cwd, ".docker/calls"), "utf8")).toBe("build\nsave\nrmi\n");
+  expect(readFileSync(join(cwd, ".docker/calls"), "utf8")).toBe("build\nimage\nsave\nrmi\n");
   expect(readdirSync(join(cwd, ".docker")).join()).not.toContain("davit-build");
+});
+
+test.each([
+  ["edited", "echo longer > ../extra"],
+  ["deleted", "rm ../extra"],
+  ["added", "touch ../extra2"],
+])("an image is out of date if a source is %s during its build", async (_, script) => {
+  const files = { Dockerfile: "FROM base\nCOPY extra* /app/", extra: "a", ".docker/before-build": script };
+  const { davit } = await localProject(WEB, files);
+  expect((await davit("deploy -d --build")).code).toBe(0);
+  expect((await davit("deploy")).lastLine).toContain("sources of web differ");
+});
+
+async function withLargeBase() {
+  const project = await localProject(WEB);
+  const base = Buffer.alloc(5_000_000, 1);
+  const build = async (seed: string) => {
+    const layers = [base, layerOf(seed, 100)];
+    project.write(".docker/one.tar", await tarOf(classicFiles("app", layers)));
+    project.write(".docker/before-image", `echo ${[configOf(layers), ...layers].map(digestOf).join(" ")}; exit`);
+    project.write(".docker/calls", "");
+    const { code } = await project.davit("deploy -d --build");
+    const saves = readFileSync(join(project.cwd, ".docker/calls"), "utf8").match(/save/g)?.length ?? 0;
+    return { code, saves, image: await project.imageOf() };
+  };
+  return { ...project, base, build, first: await build("one") };
+}
+
+test("an image that the cluster has is not read from Docker again", async () => {
+  const { build, first } = await withLargeBase();
+  expect(await build("two")).toEqual({ code: 0, saves: 1, image: expect.not.stringContaining(first.image) });
+  expect(await build("one")).toEqual({ ...first, saves: 0 });
+});
+
+test("an image is read again if the coordinator loses a layer that was skipped", async () => {
+  const { build, write, backend, base, socketPath } = await withLargeBase();
+  write(".docker/before-save", `find ${join(socketPath, "../images")} -name '*${digestOf(base).slice(7)}' -delete`);
+  expect(await build("two")).toMatchObject({ code: 0, saves: 2 });
+  expect(await backend.blobs.sizeOf(digestOf(base))).toBe(base.length);
 });
 
 test("a push whose name another build has taken is repeated, and fails if that goes on", async () => {

@@ -201,7 +201,7 @@ test("a service with a build section but no image needs --build on its first dep
   expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
   expect(readFileSync(join(cwd, "calls"), "utf8")).toMatch(
     new RegExp(
-      `^build --tag shop_web:latest --tag (\\S+) --platform linux/amd64 ${cwd}\nsave -- \\1\nrmi --no-prune \\1\n$`,
+      `^build --tag shop_web:latest --tag (\\S+) --platform linux/amd64 ${cwd}\nimage inspect .* \\1\nsave -- \\1\nrmi --no-prune \\1\n$`,
     ),
   );
 });

@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { isImageName } from "../../src/core/model/image-name.ts";
 import { builtImageName, referenceHasDigest, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
-import { readArchive } from "../../src/images/read-archive.ts";
+import { readArchive, SkippedLayerError } from "../../src/images/read-archive.ts";
 import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
 import { classicFiles, configOf, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
 
@@ -110,9 +110,18 @@ test.each([
     config: configOf([known, added]),
     "manifest.json": JSON.stringify([{ Config: "config", Layers: ["known", "./added"] }]),
   });
-  await using archive = await readArchive(pieces(tar), tmpdir(), async (digests) => digests.slice(1));
+  await using archive = await readArchive(pieces(tar), tmpdir(), new Set([digestOf(known)]));
   const layers = archive.images.flatMap((image) => image.layers);
   expect(layers.map(({ digest }) => digest)).toEqual([known, added].map(digestOf));
   expect(digestOf(await readAll(archive.read(layers[1] ?? expect.fail("no layer"), 0)))).toBe(digestOf(added));
-  await expect(readArchive(pieces(tar), tmpdir(), async (digests) => digests)).rejects.toThrow("missing or damaged");
+  expect(() => archive.read(layers[0] ?? expect.fail("no layer"), 0)).toThrow(SkippedLayerError);
+  await expect(readArchive(pieces(tar), tmpdir(), new Set([digestOf(added)]))).rejects.toThrow("missing or damaged");
+});
+
+test("a layer that is named after its digest is skipped without a look at manifest.json", async () => {
+  const known = Buffer.alloc(5_000_000, 1);
+  const tar = await tarOf(ociFiles("app:1", [known], ["amd64"], (bytes) => bytes));
+  await using archive = await readArchive(pieces(tar), tmpdir(), new Set([digestOf(known)]));
+  expect(archive.images.map(manifestDigest)).toEqual(await digestsIn(tar));
+  expect(() => archive.read({ digest: digestOf(known), sizeBytes: known.length }, 0)).toThrow(SkippedLayerError);
 });

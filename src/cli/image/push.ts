@@ -10,8 +10,8 @@ import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf, rethrowAsTooOld } from "../../core/model/errors.ts";
 import { isImageName } from "../../core/model/image-name.ts";
 import { shortReference } from "../../core/model/image.ts";
-import { type Archive, type ArchivedImage, readArchive, type SelectNeeded } from "../../images/read-archive.ts";
-import type { ByteStream } from "../../images/streams.ts";
+import { type Archive, type ArchivedImage, readArchive, SkippedLayerError } from "../../images/read-archive.ts";
+import { type ByteStream, inLargeChunks } from "../../images/streams.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { tagImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
@@ -48,20 +48,38 @@ async function uploadImages(
   return await uploadArchive(context, source, streamFile(resolve(context.cwd, source)), options);
 }
 
-/** Uploads the image that this machine's Docker has under `tag`. */
+/** Uploads the image that this machine's Docker has under `tag`. `digests` are its ID and then those of its layers. */
 export async function uploadBuiltImage(
   context: CliContext,
   tag: string,
+  digests: readonly string[],
   options: Required<PushOptions>,
 ): Promise<readonly UploadedImage[]> {
+  const stored = await findStored(context, digests, options.stack);
+  // In Docker's classic image store, the ID is the digest of the configuration.
+  const [config] = digests;
+  if (config !== undefined && digests.every((digest) => stored.has(digest)))
+    return [{ ...options, config, sentBytes: 0 }];
+  try {
+    return await uploadArchive(context, options.name, streamDockerSave(context, tag), options, stored);
+  } catch (error) {
+    // The coordinator has lost a layer meanwhile, or a standby without it has taken over.
+    if (!(error instanceof SkippedLayerError)) throw error;
+    return await uploadArchive(context, options.name, streamDockerSave(context, tag), options);
+  }
+}
+
+/** The coordinator keeps the layers that it confirms here. If it does not answer, the upload waits for it. */
+async function findStored(
+  context: CliContext,
+  digests: readonly string[],
+  stack: string,
+): Promise<ReadonlySet<string>> {
   const client = await context.client();
-  // The coordinator keeps the layers that it confirms here. If it does not answer, the upload waits for it.
-  const selectMissing: SelectNeeded = (digests) =>
-    client("POST /v1/image-uploads", { body: { digests: [...digests], stack: options.stack } }).then(
-      (missing) => missing.map(({ digest }) => digest),
-      () => digests,
-    );
-  return await uploadArchive(context, options.name, streamDockerSave(context, tag), options, selectMissing);
+  return await client("POST /v1/image-uploads", { body: { digests: [...digests], stack } }).then(
+    (missing) => new Set(digests.filter((digest) => missing.every((blob) => blob.digest !== digest))),
+    () => new Set<string>(),
+  );
 }
 
 async function uploadLocalImage(
@@ -110,12 +128,12 @@ async function uploadArchive(
   sourceName: string,
   input: ByteStream,
   options: PushOptions,
-  selectNeeded?: SelectNeeded,
+  skippedLayers?: ReadonlySet<string>,
 ): Promise<readonly UploadedImage[]> {
   const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
   const platforms = await nodesByPlatformForPush(context);
   printInfo(context, `reading ${sourceName}`);
-  await using archive = await readImageArchive(context, sourceName, input, selectNeeded);
+  await using archive = await readImageArchive(context, sourceName, input, skippedLayers);
   const uploadedImages: UploadedImage[] = [];
   for (const [name, image] of chooseImages(sourceName, archive.images, explicitName, platforms)) {
     const incompatibleNodes = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
@@ -165,10 +183,10 @@ async function readImageArchive(
   context: CliContext,
   sourceName: string,
   input: ByteStream,
-  selectNeeded: SelectNeeded | undefined,
+  skippedLayers: ReadonlySet<string> | undefined,
 ): Promise<Archive> {
   try {
-    return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR, selectNeeded);
+    return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR, skippedLayers);
   } catch (cause) {
     if (!(cause instanceof DavitError)) throw cause;
     const defaultHint =
@@ -206,7 +224,7 @@ async function* streamDockerSave({ cwd, env }: CliContext, image: string): Async
     child.on("close", (code) => done(code === 0 ? undefined : `docker save failed: ${stderrTail.trim()}`));
   });
   try {
-    if (child.pid !== undefined) yield* child.stdout as ByteStream;
+    if (child.pid !== undefined) yield* inLargeChunks(child.stdout as ByteStream);
     const reason = await failure;
     if (reason !== undefined)
       throw new DavitError("engine_failed", reason, {

@@ -23,9 +23,9 @@ import { matchesStack, otherStackError } from "../../core/model/stack-name.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest } from "./pushed-digests.ts";
 import type { UploadedImage } from "../image/upload.ts";
-import { buildImage, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
+import { buildImage, listDigests, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
 import { readGitSource } from "./git-source.ts";
-import { hashSources } from "./sources-hash.ts";
+import { prepareSourcesHash } from "./sources-hash.ts";
 import { findOneOffImages } from "./stale-images.ts";
 
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean; readonly isOneOff?: true };
@@ -49,7 +49,11 @@ type ClusterImages = {
 };
 
 /** One run of `docker build`, for all services whose builds differ only in their names. */
-type BuiltImage = { readonly specs: readonly BuildSpec[]; readonly privateTag: string; readonly build: ImageBuild };
+type BuiltImage = {
+  readonly specs: readonly BuildSpec[];
+  readonly privateTag: string;
+  readonly build: Promise<ImageBuild>;
+};
 
 /** A placeholder digest for dry runs, which build nothing. It makes the plan show the image as changed. */
 const UNBUILT_DIGEST = `sha256:${"0".repeat(64)}`;
@@ -271,44 +275,40 @@ async function buildAndSend(
   await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
   const groups = Map.groupBy(builds, (spec) => JSON.stringify({ ...spec, service: "", image: "", tags: [] }));
   const built: BuiltImage[] = [];
-  let removal: Promise<void> | undefined;
-  const removeTags = (): Promise<void> =>
-    (removal ??= removePrivateTags(
-      context,
-      built.map(({ privateTag }) => privateTag),
-    ));
   try {
     for (const specs of groups.values()) {
       const [first] = specs;
       if (first === undefined) continue;
-      const privateTag = newPrivateTag();
+      const [privateTag, describeBuild] = [newPrivateTag(), await prepareDescription(context, first, flags)];
       const [image = "", ...tags] = new Set(specs.flatMap((spec) => [localNameOf(spec), ...spec.tags]));
       const service = serviceNamesOf(specs);
-      const [build] = await Promise.all([
-        describeBuild(context, first, flags),
-        buildImage(context, { ...first, service, image, tags: [...tags, privateTag] }, platforms),
-      ]);
-      built.push({ specs, privateTag, build });
+      await buildImage(context, { ...first, service, image, tags: [...tags, privateTag] }, platforms);
+      built.push({ specs, privateTag, build: describeBuild() });
     }
-    return await send(context, stack, built, () => void removeTags());
+    return await send(context, stack, built);
   } finally {
-    if (built.length > 0) await removeTags();
+    if (built.length > 0)
+      await removePrivateTags(
+        context,
+        built.map(({ privateTag }) => privateTag),
+      );
   }
 }
 
-/** Call it as the build starts and Docker reads the same files, because the user may go on editing. */
-async function describeBuild(context: CliContext, spec: BuildSpec, { isOneOff }: BuildFlags): Promise<ImageBuild> {
-  const [source, sourcesHash] = [await readGitSource(context, spec.context), hashSources(spec)];
-  return { ...(source && { source }), ...(sourcesHash && { sourcesHash }), ...(isOneOff && { isOneOff }) };
+/** Call it before the build, because the user may go on editing. Call its result while the image is sent. */
+async function prepareDescription(
+  context: CliContext,
+  spec: BuildSpec,
+  { isOneOff }: BuildFlags,
+): Promise<() => Promise<ImageBuild>> {
+  const [source, hashSources] = [await readGitSource(context, spec.context), prepareSourcesHash(spec)];
+  return async () => {
+    const sourcesHash = await hashSources();
+    return { ...(source && { source }), ...(sourcesHash && { sourcesHash }), ...(isOneOff && { isOneOff }) };
+  };
 }
 
-/** Calls `onRead` when it needs the local images no more. */
-async function send(
-  context: CliContext,
-  stack: string,
-  built: readonly BuiltImage[],
-  onRead: () => void,
-): Promise<BuildResults> {
+async function send(context: CliContext, stack: string, built: readonly BuiltImage[]): Promise<BuildResults> {
   const { describePushedImage } = await import("../image/push.ts");
   const { tagImages } = await import("../image/upload.ts");
   const uploads: UploadedImage[] = [];
@@ -320,9 +320,8 @@ async function send(
       for (const name of registryNames(spec)) {
         const digest = await pushToRegistry(context, spec.service, privateTag, name);
         pushedDigests.set(normalizeImageName(name), digest);
-        if (digest !== undefined) buildsByDigest.set(digest, build);
+        if (digest !== undefined) buildsByDigest.set(digest, await build);
       }
-  onRead();
   const images = await tagImages(context, uploads);
   for (const { specs } of built) {
     const stored = specs.filter(({ image }) => !isRegistryImage(image));
@@ -343,8 +342,9 @@ async function upload(
   const [name, ...otherNames] = new Set(specs.filter(({ image }) => !isRegistryImage(image)).map(localNameOf));
   if (name === undefined) return [];
   const client = await context.client();
-  const recordsBuilds = supports(await client("GET /v1/version"), "stackInputs");
-  return (await uploadBuiltImage(context, privateTag, { name, stack }))
-    .map((image) => (recordsBuilds ? { ...image, build } : image))
+  const images = await uploadBuiltImage(context, privateTag, await listDigests(context, privateTag), { name, stack });
+  const record = supports(await client("GET /v1/version"), "stackInputs") ? { build: await build } : {};
+  return images
+    .map((image) => ({ ...image, ...record }))
     .flatMap((image) => [image, ...otherNames.map((other) => ({ ...image, name: other, sentBytes: 0 }))]);
 }

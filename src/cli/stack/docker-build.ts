@@ -29,6 +29,14 @@ export async function removePrivateTags(context: CliContext, tags: readonly stri
   await tryDocker(context, ["rmi", "--no-prune", ...tags]);
 }
 
+/** Returns the image's ID, and then the digests of its layers. Returns none if `docker` does not tell them. */
+export async function listDigests(context: CliContext, tag: string): Promise<readonly string[]> {
+  const format = "{{.Id}}{{range .RootFS.Layers}} {{.}}{{end}}";
+  const output = await tryDocker(context, ["image", "inspect", "--format", format, tag]);
+  // Podman prints the ID without its algorithm.
+  return (output.match(/\b[0-9a-f]{64}\b/g) ?? []).map((hex) => `sha256:${hex}`);
+}
+
 export async function buildImage(
   context: CliContext,
   spec: BuildSpec,
