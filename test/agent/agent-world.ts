@@ -183,6 +183,7 @@ export class AgentWorld {
         freezer: this.freezer,
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, output: "" } },
         sockets: { listeners: () => this.#readSocketTable(), counters: () => String(this.listeners.length) },
+        isProcessAlive: (pid) => this.engine.running.some((container) => container.pid === pid),
         runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,
         portOwners: () => (port) => this.portOwners.get(port),

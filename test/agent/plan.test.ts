@@ -118,6 +118,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     dataWaitReason: () => undefined,
     leaseLeftMs: () => 0,
     watchdog: { problem: () => undefined, hasKilled: () => false },
+    isProcessAlive: () => true,
     portScanOf: () => undefined,
     describePortOwner: () => undefined,
     bootId: "boot-1",

@@ -305,3 +305,13 @@ test("a worker does not wait for the ports of its image, until one of its attemp
   await world.clock.advance(9_000);
   expect(world.status(1)).toMatchObject({ attempt: 2, reason: "waits until it listens on port 3000, for up to 10 s" });
 });
+
+test("a task whose process has ended does not become ready, however late Docker reports the exit", async () => {
+  const world = await started({});
+  world.engine.exitWithoutEvent("c1", 0);
+  await world.clock.advance(5_000);
+  expect(world.status(1)?.healthy).toBeUndefined();
+  world.engine.exit("c1", 0);
+  await world.clock.advance(5);
+  expect(world.status(1)).toMatchObject({ state: "complete", attempt: 1 });
+});

@@ -47,6 +47,7 @@ export type AgentPorts = {
   readonly sockets: SocketReader;
   /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
   readonly runningContainerIds: () => ReadonlySet<string>;
+  readonly isProcessAlive: (pid: number) => boolean;
   /**
    * The lease is the node's right to run its tasks, and heartbeats renew it. If the agent or Docker fails to stop a
    * task that must stop when the lease expires, the watchdog kills the task.

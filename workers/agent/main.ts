@@ -38,7 +38,7 @@ import { startDiskRecovery } from "./host/disk-recovery.ts";
 import { HostReporter } from "./host/host-reporter.ts";
 import { readIpv6Addresses } from "./host/ipv6-addresses.ts";
 import { createPortOwnerLookup, readListenersOfProcess, readSocketCounters } from "./host/listening.ts";
-import { liveContainers } from "./host/live-containers.ts";
+import { isProcessAlive, liveContainers } from "./host/live-containers.ts";
 import { NodeInfoReader } from "./host/node-info.ts";
 import { hostPortsOfTasks } from "./host/task-ports.ts";
 import { applyPriorities } from "./host/priorities.ts";
@@ -358,6 +358,7 @@ async function createComponents(
       probes: createProbeRunner(engine, clock),
       sockets: { listeners: readListenersOfProcess, counters: readSocketCounters },
       runningContainerIds: liveContainers,
+      isProcessAlive,
       watchdog: new HostWatchdog({ run: runOnHost, engine, clock, log, runtimeDir: paths.runtimeDir }),
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),

@@ -245,6 +245,8 @@ export class Host implements NetworkMachine {
           ),
       },
       sockets: { listeners: () => [], counters: () => undefined },
+      // Simulated containers have no process IDs.
+      isProcessAlive: () => true,
       runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
       watchdog: this.watchdog,
       checkAndRecordVolumeUse: this.admitTask,

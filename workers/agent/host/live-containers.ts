@@ -14,10 +14,14 @@ export function liveContainers(procDir: string = "/proc"): ReadonlySet<string> {
   for (const pid of readdirSync(procDir)) {
     if (!/^\d+$/.test(pid)) continue;
     const ids = readIfAlive(`${procDir}/${pid}/cgroup`).match(CONTAINER_ID_PATTERN) ?? [];
-    if (ids.every((id) => liveIds.has(id)) || hasExited(readIfAlive(`${procDir}/${pid}/stat`))) continue;
+    if (ids.every((id) => liveIds.has(id)) || !isProcessAlive(Number(pid), procDir)) continue;
     for (const id of ids) liveIds.add(id);
   }
   return liveIds;
+}
+
+export function isProcessAlive(pid: number, procDir: string = "/proc"): boolean {
+  return !hasExited(readIfAlive(`${procDir}/${pid}/stat`));
 }
 
 /**

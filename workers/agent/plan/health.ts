@@ -109,7 +109,7 @@ export function evaluateHealth(
   }
   return awaitedPorts(assignment, run, container).length > 0
     ? { kind: "healthy" }
-    : healthFromUptime(input, assignment, run);
+    : healthFromUptime(input, assignment, run, container);
 }
 
 /** After a restart of the agent, a task keeps its status until there is a new result. */
@@ -140,11 +140,19 @@ export function withCheckResult(run: TaskRun, health: Health): TaskRun {
   return output === undefined || output === probeAnswer ? run : { ...run, status: { ...status, probeAnswer: output } };
 }
 
-function healthFromUptime(input: ReadinessInput, assignment: TaskAssignment, run: TaskRun): Health {
+function healthFromUptime(
+  input: ReadinessInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  { pid }: ObservedContainer,
+): Health {
   const readyAtMs = (run.status.startedAtMs ?? input.nowMs) + assignment.settleMs;
   // If the wall clock was set back, the task must not stay pending for long.
-  if (input.nowMs >= readyAtMs || readyAtMs > input.nowMs + assignment.settleMs) return { kind: "healthy" };
-  return { kind: "pending", wakeAtMs: readyAtMs };
+  if (input.nowMs < readyAtMs && readyAtMs <= input.nowMs + assignment.settleMs)
+    return { kind: "pending", wakeAtMs: readyAtMs };
+  // Docker reports an exit only after it has cleaned up, which takes seconds on a busy host.
+  const hasEnded = run.status.healthy !== true && pid !== undefined && !input.isProcessAlive(pid);
+  return hasEnded ? { kind: "pending" } : { kind: "healthy" };
 }
 
 /**

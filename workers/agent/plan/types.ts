@@ -173,6 +173,7 @@ export type PlanInput = {
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
   /** The current health of each probed container, by container ID. */
   readonly healthResults: ReadonlyMap<string, HealthResult>;
+  readonly isProcessAlive: (pid: number) => boolean;
   readonly portScanOf: (target: Omit<PortTarget, "isAwaited">) => PortScan | undefined;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
@@ -193,7 +194,7 @@ export type PlanInput = {
 };
 
 /** What decides whether a running container is ready. */
-export type ReadinessInput = Pick<PlanInput, "healthResults" | "portScanOf" | "nowMs">;
+export type ReadinessInput = Pick<PlanInput, "healthResults" | "isProcessAlive" | "portScanOf" | "nowMs">;
 
 /**
  * An action for the agent to execute. At most one operation per `resourceKey`

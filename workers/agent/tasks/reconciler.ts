@@ -171,6 +171,7 @@ export class Reconciler {
       canCountConnections: this.#context.connectionCounter !== undefined,
       connections: this.#connectionCounts,
       healthResults: prober.verdicts,
+      isProcessAlive: this.#context.isProcessAlive,
       portScanOf: (target) => this.#context.portWatcher.scanOf(target),
       busyResourceKeys: new Set(this.#operationsByResourceKey.keys()),
       stoppingContainerIds: new Set(

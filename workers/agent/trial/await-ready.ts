@@ -59,6 +59,8 @@ function watchReadiness({ clock, probes, sockets }: ReadinessPorts, task: TaskAs
       const input: ReadinessInput = {
         nowMs: clock.nowMs(),
         healthResults: prober.verdicts,
+        // The container is inspected for `STAY_READY_MS` more, which finds an exit that is reported late.
+        isProcessAlive: () => true,
         portScanOf: (target) => portWatcher.scanOf(target),
       };
       const health = evaluateHealth(input, task, run, container);
