@@ -2,6 +2,7 @@
 // its own log. Nodes also keep logs of tasks and services that the coordinator has deleted, so the rules use the log
 // descriptions that the nodes send. Pure.
 
+import { failedTaskOfRollback } from "../facts/failed-update.ts";
 import { isDesiredOrNotTerminated } from "../facts/tasks.ts";
 import type { Node, Service, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
@@ -77,11 +78,18 @@ export function selectedTaskLogs(state: State, selection: LogSelection): readonl
     .filter((log) => belongsToSelectedTask(state, selection, log));
 }
 
-/** Like `selectedTaskLogs`, but covers only each replica's current tasks, or else the replica's newest ended task. */
+/**
+ * Like `selectedTaskLogs`, but covers only each replica's current tasks, or else the replica's newest ended task. Adds
+ * the task that shows why a service has gone back by itself.
+ */
 export function recentTaskLogs(state: State, selection: LogSelection): readonly NodeLog[] {
+  const failedIds = new Set<string>(
+    servicesOf(state, selection).flatMap((service) => failedTaskOfRollback(state, service)?.id ?? []),
+  );
   return [...Map.groupBy(selectedTaskLogs(state, selection), slotKey).values()].flatMap((logs) => {
     const current = logs.filter(({ taskId }) => isCurrentTask(state, taskId));
-    return current.length > 0 ? current : newest(logs);
+    const recent = current.length > 0 ? current : newest(logs);
+    return logs.filter((log) => recent.includes(log) || failedIds.has(log.taskId));
   });
 }
 
