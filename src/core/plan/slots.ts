@@ -194,7 +194,8 @@ function refill(
     boundNodeId,
     waitReason:
       reasonToWait(view, terminating, snapshot.versionOf(version)?.spec.template) ??
-      view.dependencyWaitReason(snapshot, version),
+      view.dependencyWaitReason(snapshot, version) ??
+      supersededWaitReason(snapshot, version),
   });
 }
 
@@ -329,12 +330,25 @@ function placeOrWait(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot
     predecessor === undefined
       ? reasonToWait(view, slot.terminating, template)
       : view.stopWaitReason(predecessor.record);
-  const waitReason = predecessorWait ?? view.dependencyWaitReason(snapshot, record.specVersion);
+  const waitReason =
+    predecessorWait ??
+    view.dependencyWaitReason(snapshot, record.specVersion) ??
+    supersededWaitReason(snapshot, record.specVersion);
   if (waitReason !== undefined) return builder.setWaitReason(task, waitReason);
   const blockingTask = findConflictingWriter(slot, task) ?? findOutdatedBlocker(view, snapshot, slot, task);
   if (blockingTask !== undefined)
     builder.setWaitReason(task, view.waitForBlockingTask(snapshot.service, record, blockingTask.record));
   else builder.placeWaitingTask(snapshot, task, nodesOf(recentFailures(slot.ended, record.specVersion)));
+}
+
+/** A template that was superseded before it ever started must not start. Its tasks wait until the rollout replaces them. */
+function supersededWaitReason({ version, versionOf, tasks }: ServiceSnapshot, number: number): Wait | undefined {
+  const own = versionOf(number);
+  if (own === undefined || own.stable || own.templateHash === version.templateHash) return undefined;
+  const hasStarted = tasks.some(
+    ({ record }) => record.nodeId !== undefined && versionOf(record.specVersion)?.templateHash === own.templateHash,
+  );
+  return hasStarted ? undefined : { reason: `waiting to be replaced by version ${version.version}`, waitsFor: "task" };
 }
 
 /**

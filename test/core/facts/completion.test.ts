@@ -382,3 +382,28 @@ describe("an update does not wait for the start of an unchanged dependency", () 
     expect(world.images("app")).toEqual(["app:2"]);
   });
 });
+
+test.each<readonly [string, Partial<ServiceSpec>, Partial<ServiceSpec["update"]>]>([
+  ["services", {}, {}],
+  ["a global migration", { mode: { kind: "global" } }, { order: "start-first" }],
+  ["a job", AS_JOB, {}],
+  ["a canary", {}, { strategy: { kind: "canary", canaries: { tasks: 1 }, weight: 10, holdMs: 0 } }],
+  ["a blue-green update", {}, { strategy: { kind: "blue-green", holdMs: 0, keepMs: 1_000 } }],
+])("when a failed first deployment is corrected, its waiting tasks never start, with %s", (_, changes, update) => {
+  const release = (version: number): ServiceSpec[] => [
+    serviceOf("shop", "db", { image: `db:${version}`, replicas: 1 }),
+    { ...migration(version), ...changes, ...after("db", "service_healthy") },
+    { ...app(version), mode: { kind: "replicated", replicas: 3 }, update: { ...UPDATE, ...update } },
+  ];
+  const world = new StackModel();
+  world.broken.add("db:1");
+  world.deployStack(release(1));
+  world.deployStack(release(2), 0);
+  world.run(60_000, () => {
+    const tasks = ["migrate", "app"].flatMap((name) => world.tasks(world.idOf(name)));
+    expect(tasks.filter(({ specVersion, nodeId }) => specVersion === 1 && nodeId !== undefined)).toEqual([]);
+    for (const { id } of world.running(world.idOf("migrate"))) world.status(id, SUCCESS);
+  });
+  expect(world.images("app")).toEqual(["app:2", "app:2", "app:2"]);
+  expect(world.plan()).toEqual([]);
+});
