@@ -315,3 +315,20 @@ test("a task whose process has ended does not become ready, however late Docker 
   await world.clock.advance(5);
   expect(world.status(1)).toMatchObject({ state: "complete", attempt: 1 });
 });
+
+test.each([
+  ["a port", [3000], true, undefined],
+  ["no port", [], undefined, true],
+])(
+  "a worker whose image exposes %s reports any wait that it skips, and skips none after a crash",
+  async (_, ports, hasSkipped, isReadyAgain) => {
+    const world = await new AgentWorld().start();
+    world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, ports);
+    await world.assign(taskAssignmentOf(1, { ...awaitingPorts({ called: [] }), isWorker: true }));
+    await world.clock.advance(1_010);
+    expect([world.status(1)?.healthy, world.status(1)?.hasSkippedPortWait]).toEqual([true, hasSkipped]);
+    world.engine.exit("c1", 1);
+    await world.clock.advance(9_000);
+    expect([world.status(1)?.attempt, world.status(1)?.healthy]).toEqual([2, isReadyAgain]);
+  },
+);

@@ -49,6 +49,7 @@ function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
     deepEqual(a.ports, b.ports) &&
     deepEqual(a.imageVolumes, b.imageVolumes) &&
     a.isListening === b.isListening &&
+    a.hasSkippedPortWait === b.hasSkippedPortWait &&
     a.outage === b.outage &&
     a.startedAtMs === b.startedAtMs &&
     a.containerId === b.containerId &&

@@ -437,6 +437,8 @@ export type TaskStatus = {
   readonly ports?: PortReport;
   /** Set once the task listens on an exposed port, if its assignment asks for that. */
   readonly isListening?: true;
+  /** Set if the task became ready as a worker, without waiting for the ports that its image exposes. */
+  readonly hasSkippedPortWait?: true;
   /** What the task's ended attempts have done to its data. Absent if that is not known. */
   readonly dataCheck?: DataCheck;
   /** When this attempt's container started, by the agent's wall clock. */

@@ -1,6 +1,7 @@
 // Words the progress messages that say no more than a service's counts. The coordinator writes them and a waiting
 // command leaves them out, so both take them from here. Pure.
 
+import { SKIPPED_PORT_WAIT_MS } from "./service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "./update-policy.ts";
 
 export const ALL_HEALTHY = "every task is healthy";
@@ -17,6 +18,7 @@ export function routineMessages(updated: number, desired: number): readonly stri
   return [
     ALL_HEALTHY,
     describeMonitoring(DEFAULT_UPDATE_POLICY.monitorMs),
+    describeMonitoring(DEFAULT_UPDATE_POLICY.monitorMs + SKIPPED_PORT_WAIT_MS),
     describeCount(updated, desired, "updated"),
     describeCount(updated, desired, "healthy"),
   ];

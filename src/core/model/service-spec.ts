@@ -19,6 +19,13 @@ export const MAX_PRIORITY = 1_000;
  * service's task template.
  */
 export const DEFAULT_SETTLE_MS = 1_000;
+/**
+ * How long a task waits for ports that it may never use. Some programs use fewer ports than are published, and many
+ * images declare ports for several programs.
+ */
+export const OPTIONAL_PORTS_WAIT_MS = 10_000;
+/** How much sooner a worker is ready, because it does not wait for such ports. */
+export const SKIPPED_PORT_WAIT_MS = OPTIONAL_PORTS_WAIT_MS - DEFAULT_SETTLE_MS;
 /** The default time that open connections may continue when a task stops. */
 export const DEFAULT_DRAIN_MS = 30_000;
 export const DEFAULT_STOP_GRACE_MS = 10_000;

@@ -25,11 +25,21 @@ function isWorker(view: ClusterView, snapshot: ServiceSnapshot, spec: ServiceSpe
   const uses = view.usesOf(spec.name);
   if (uses.has("service_healthy") || tasks.some((task) => task.isActive && hasListened(task))) return false;
   if (uses.has("service_completed_successfully")) return true;
+  if (followsFailure(snapshot)) return false;
   if (tasks.some((task) => runsWithoutListening(view, snapshot, task, spec))) return true;
   // A task that is no worker and still starting may be about to listen.
   if (tasks.some((task) => hasListened(task) || (task.isActive && !task.isHealthy && !task.record.isWorker)))
     return false;
   return uses.size === 0 && commandOf(spec).length > 0 && !looksLikeServer(spec);
+}
+
+/** A correction may crash just as early, which only the full wait shows to its deployment. A rollback is urgent. */
+function followsFailure({ service, tasks }: ServiceSnapshot): boolean {
+  const healthyVersion = Math.max(
+    0,
+    ...tasks.filter(({ isHealthy }) => isHealthy).map(({ record }) => record.specVersion),
+  );
+  return !service.isRollback && tasks.some(({ hasFailed, record }) => hasFailed && record.specVersion > healthyVersion);
 }
 
 /** Agents report `ports` for a task with routed or published ports, and `isListening` for others. */

@@ -93,3 +93,44 @@ test("a service stays a server while its agent is too old to report listeners", 
   for (const { id } of world.state.node.values()) world.useOldAgent(id, 9);
   expect(deploysWorker(world, { image: "web:v2" })).toBe(false);
 });
+
+/** Returns a cluster in which the second version of a worker has just become ready, without waiting for a port. */
+function updatedWorker(monitorMs = 5_000): WorldModel {
+  const world = cluster();
+  deploysWorker(world, WORKER);
+  world.deploy("app", ONE, templateOf({ ...WORKER, image: "web:v2" }), { failureAction: "rollback", monitorMs });
+  const report = (): void => {
+    for (const { id } of world.running("app"))
+      if (world.state.taskStatus.get(id)?.healthy) world.status(id, { hasSkippedPortWait: true });
+  };
+  do world.run(500, report);
+  while (world.state.rollout.get("app")?.state === "updating");
+  return world;
+}
+
+function crash(world: WorldModel): void {
+  for (const { id } of world.live("app")) world.status(id, { state: "failed", exitCode: 1, reason: "exit code 1" });
+  world.run(20_000);
+}
+
+test.each([
+  [5_000, 13_000, "rolled_back"],
+  [5_000, 14_000, "completed"],
+  [0, 8_000, "rolled_back"],
+])(
+  "a worker's skipped wait adds to a monitor period of %i ms: after a crash at %i ms, the update is %s",
+  (monitorMs, crashMs, state) => {
+    const world = updatedWorker(monitorMs);
+    world.run(crashMs);
+    crash(world);
+    expect(world.state.rollout.get("app")?.state).toBe(state);
+    expect(world.plan()).toEqual([]);
+  },
+);
+
+test("after a failed update, a worker waits for the ports of its image until an update has succeeded", () => {
+  const world = updatedWorker();
+  crash(world);
+  expect(deploysWorker(world, { ...WORKER, image: "web:v3" })).toBe(false);
+  expect(deploysWorker(world, { ...WORKER, image: "web:v4" })).toBe(true);
+});

@@ -61,16 +61,25 @@ function targetOf(assignment: TaskAssignment, containerId: string, labels?: Obse
 
 /**
  * Returns the ports that stand in for a health check: the published or routed ports (`called`), or the declared ports
- * if there are none. Returns none if the container has a health check, or is a worker.
+ * if there are none. Returns none if the container has a health check, or skips the wait.
  */
 export function awaitedPorts(
-  { awaits, isWorker }: TaskAssignment,
+  assignment: TaskAssignment,
   run: TaskRun,
   container: ObservedContainer,
 ): readonly number[] {
+  return skipsPortWait(assignment, run, container) ? [] : readinessPorts(assignment, container);
+}
+
+/** A worker does not wait for the ports of its image, unless an earlier attempt has listened or has exited by itself. */
+export function skipsPortWait(assignment: TaskAssignment, run: TaskRun, container: ObservedContainer): boolean {
+  if (!assignment.isWorker || run.hasListenedBefore || run.quickExits > 0) return false;
+  return readinessPorts(assignment, container).length > 0;
+}
+
+function readinessPorts({ awaits }: TaskAssignment, container: ObservedContainer): readonly number[] {
   const { pid, engineHealth, exposedPorts = [] } = container;
   if (awaits === undefined || engineHealth !== undefined || pid === undefined) return [];
-  if (isWorker && !run.hasListenedBefore) return [];
   return awaits.called.length > 0 ? awaits.called : [...new Set([...awaits.declared, ...exposedPorts])];
 }
 

@@ -9,7 +9,7 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { optionalField } from "../../../src/core/model/optional-field.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
-import { probeOf, evaluateHealth, withCheckResult } from "./health.ts";
+import { probeOf, evaluateHealth, skipsPortWait, withCheckResult } from "./health.ts";
 import { planPorts } from "./ports.ts";
 import { holdWaitReason } from "./plan-hold.ts";
 import { planDrain } from "./plan-drain.ts";
@@ -500,7 +500,11 @@ function planHealth(
     run: advanceRun(portPlan.run, "running", input.nowMs, changes),
   });
   if (readiness.kind === "healthy")
-    return planWith({ healthy: true, reason: readiness.warning ?? resizeFailureReason(assignment, run) });
+    return planWith({
+      healthy: true,
+      reason: readiness.warning ?? resizeFailureReason(assignment, run),
+      ...(skipsPortWait(assignment, run, container) && { hasSkippedPortWait: true }),
+    });
   if (readiness.kind === "notListening") return planWith({ healthy: false, reason: readiness.reason });
   const plan = planWith(readiness.reason === undefined ? {} : { reason: readiness.reason });
   return readiness.wakeAtMs === undefined

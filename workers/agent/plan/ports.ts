@@ -6,15 +6,11 @@ import { formatRoundedDuration } from "../../../src/core/facts/rollouts.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { deepEqual } from "../../../src/core/model/canonical.ts";
 import type { PortReport } from "../../../src/core/model/records.ts";
+import { OPTIONAL_PORTS_WAIT_MS } from "../../../src/core/model/service-spec.ts";
 import { isLoopback, type ListeningSocket } from "../host/listening.ts";
 import { awaitedPorts, type Health } from "./health.ts";
 import type { ObservedContainer, ReadinessInput, PortScan, PortTarget, TaskRun } from "./types.ts";
 
-/**
- * How long a task waits for ports that it may never use. Some programs use fewer ports than are published, and many
- * images declare ports for several programs.
- */
-const OPTIONAL_PORTS_WAIT_MS = 10_000;
 /** How long a task that cannot serve its clients waits, unless its start period is longer. */
 const NEEDED_PORTS_WAIT_MS = 60_000;
 /** A port is reported as closed after this time, which is enough for most programs to start or to reload. */

@@ -3,6 +3,7 @@
 
 import { resolvedPolicyOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
+import { SKIPPED_PORT_WAIT_MS } from "../../model/service-spec.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import { runningMigrationReason } from "../migrations.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
@@ -123,17 +124,19 @@ function refreshMessage(builder: PlanBuilder, { tasks }: ServiceSnapshot, { fina
  */
 function markStableOnceTried(
   builder: PlanBuilder,
-  { service, tasks, versionOf }: ServiceSnapshot,
-  { isUntried, toVersion }: Rollout,
-  { monitorMs }: UpdatePolicy,
+  snapshot: ServiceSnapshot,
+  rollout: Rollout,
+  policy: UpdatePolicy,
 ): void {
+  const { service, tasks, versionOf } = snapshot;
+  const { isUntried, toVersion } = rollout;
   if (isUntried !== true || versionOf(toVersion)?.stable !== false) return;
   const newTasks = tasks.filter(({ isActive, isCurrent }) => isActive && isCurrent);
   if (newTasks.length === 0 || !newTasks.every((task) => isHealthyOrCompleted(task) && task.status?.attempt === 1))
     return;
   // The time of the assignment is used, because the clock of a device may be wrong.
   const assignedAtMs = Math.max(...newTasks.map(({ record }) => record.assignedAtMs ?? 0));
-  if (builder.view.isDue(assignedAtMs + monitorMs))
+  if (builder.view.isDue(assignedAtMs + monitorPeriodMs(snapshot, rollout, policy)))
     builder.steps.push({ kind: "markStable", service, version: toVersion });
 }
 
@@ -211,7 +214,7 @@ function completeOrStartMonitoring(
   policy: UpdatePolicy,
   { failed, done }: SlotProgress,
 ): void {
-  const { service, version } = snapshot;
+  const { service } = snapshot;
   const { nowMs } = builder.view;
   const failureText = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
   const finishedRollout = failureText === "" ? rollout : { ...rollout, unhealthyCount: failed.length };
@@ -232,15 +235,25 @@ function completeOrStartMonitoring(
     complete(builder, snapshot, finishedRollout, "completed", failureText);
     return;
   }
-  if (policy.monitorMs === 0 || version.stable) {
+  const monitorMs = monitorPeriodMs(snapshot, rollout, policy);
+  if (monitorMs === 0) {
     complete(builder, snapshot, rollout, "completed", ALL_HEALTHY);
     return;
   }
-  const monitorText = `${ALL_HEALTHY}; ${describeMonitoring(policy.monitorMs)}`;
+  const monitorText = `${ALL_HEALTHY}; ${describeMonitoring(monitorMs)}`;
   const isAnyOffline = offlineNodesWithOldTasks(builder.view, snapshot.tasks).length > 0;
   const message = isAnyOffline ? withOutdatedEdgeNodes(builder.view, snapshot.tasks, monitorText) : monitorText;
-  builder.view.planAgainAt(nowMs + policy.monitorMs);
+  builder.view.planAgainAt(nowMs + monitorMs);
   builder.saveRollout({ ...rollout, state: "watching", convergedAtMs: nowMs, message }, message);
+}
+
+/** The wait that a worker has skipped would also have found an early crash, so it is monitored that much longer. */
+function monitorPeriodMs({ tasks, version }: ServiceSnapshot, rollout: Rollout, policy: UpdatePolicy): number {
+  const hasSkippedWait = tasks.some(
+    ({ isHealthy, record, status }) =>
+      isHealthy && record.createdAtMs >= rollout.startedAtMs && status?.hasSkippedPortWait === true,
+  );
+  return (version.stable ? 0 : policy.monitorMs) + (hasSkippedWait ? SKIPPED_PORT_WAIT_MS : 0);
 }
 
 /** Formats a message such as "1 of 3 tasks is not healthy". */
@@ -254,7 +267,8 @@ function finishMonitoring(
   rollout: Rollout,
   policy: UpdatePolicy,
 ): void {
-  if (!builder.view.isDue((rollout.convergedAtMs ?? rollout.startedAtMs) + policy.monitorMs)) return;
+  if (!builder.view.isDue((rollout.convergedAtMs ?? rollout.startedAtMs) + monitorPeriodMs(snapshot, rollout, policy)))
+    return;
   complete(builder, snapshot, rollout, "completed", "the new version is stable");
 }
 
