@@ -112,7 +112,7 @@ test.concurrent("a task with data outlasts its failing first checks, but its upd
   let output = "";
   const deployment = stack.deploy({ db }, [], ["data"], (text) => (output += text));
   await waitUntil("status says what it waits for", WAIT_MS, async () =>
-    /import_db\.1: waits until its\s+health/.test(await status()),
+    /import_db\.1: health check fails.*not restarted because it has data/.test(await status()),
   );
   await waitUntil("the deployment says why it is late", WAIT_MS, () => output.includes("because it has data"));
   await exec("import_db", "touch /tmp/done");
