@@ -1,15 +1,13 @@
 // Reads OCI archives and the output of `docker save`, from Docker's classic image store or containerd. All entries are
-// decompressed into one temporary file and looked up by digest, so no name in the archive is ever used as a path. The
-// file is unlinked immediately, so it disappears even if the process crashes.
+// decompressed into one temporary file and looked up by digest, so no name in the archive is ever used as a path.
 
-import { createHash, type Hash } from "node:crypto";
-import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";
-import { join, posix } from "node:path";
+import { posix } from "node:path";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { type ImageBlob, type ImageContent, MAX_IMAGE_BYTES } from "../core/model/image.ts";
+import type { ImageBlob, ImageContent } from "../core/model/image.ts";
 import { type BlobSource, jsonField, MAX_JSON_BYTES, readImageContent, readJson } from "./config.ts";
-import { type ByteStream, decompressed, isCompressed, MAGIC_LENGTH, readRange } from "./streams.ts";
+import { type ByteStream, decompressed } from "./streams.ts";
 import { tarEntries } from "./tar-entries.ts";
+import { openUnpackedFiles, type Range, type UnpackedFiles } from "./unpacked-files.ts";
 
 /** The maximum number of entries in an archive. Older engines write four entries for each layer. */
 const MAX_ENTRIES = 20_000;
@@ -19,14 +17,9 @@ const MAX_MANIFESTS = 1_000;
 /** Larger entries can only be layers. */
 const MAX_SMALL_ENTRY_BYTES = MAX_JSON_BYTES;
 
-type Range = { readonly start: number; readonly sizeBytes: number };
-
 export type ArchivedImage = ImageContent & { readonly names: readonly string[] };
 export type Archive = BlobSource &
   AsyncDisposable & { readonly images: readonly ArchivedImage[]; read(blob: ImageBlob, offset: number): ByteStream };
-
-/** Thrown on an attempt to read a layer that `readArchive` has skipped. */
-export class SkippedLayerError extends Error {}
 
 /**
  * Unpacks an archive into a temporary file in `folder`. Throws `invalid_input`, `too_large`, `storage_failed`, or a
@@ -38,7 +31,7 @@ export async function readArchive(
   folder: string,
   skipped: ReadonlySet<string> = new Set(),
 ): Promise<Archive> {
-  const files = new UnpackedFiles(await openTemporaryFile(folder), folder);
+  const files = await openUnpackedFiles(folder);
   try {
     await addLayers(files, await unpack(bytes, files, skipped), skipped);
     return Object.assign(files, { images: await readImages(files) });
@@ -46,86 +39,6 @@ export async function readArchive(
     await files[Symbol.asyncDispose]();
     if (cause instanceof DavitError) throw cause;
     throw new DavitError("invalid_input", `it is not a complete tar archive (${reasonOf(cause)})`, { cause });
-  }
-}
-
-async function openTemporaryFile(folder: string): Promise<FileHandle> {
-  try {
-    const tempFolder = await mkdtemp(join(folder, "davit-image-"));
-    const file = await open(join(tempFolder, "files"), "a+", 0o600);
-    await rm(tempFolder, { recursive: true });
-    return file;
-  } catch (cause) {
-    throw writeError(folder, cause);
-  }
-}
-
-function writeError(folder: string, cause: unknown): DavitError {
-  return new DavitError("storage_failed", `cannot write a temporary copy to ${folder}: ${reasonOf(cause)}`, { cause });
-}
-
-class UnpackedFiles implements BlobSource {
-  readonly digestByName = new Map<string, string>();
-  readonly #ranges = new Map<string, Range>();
-  readonly skippedSizes = new Map<string, number>();
-  readonly #file: FileHandle;
-  readonly #folder: string;
-  #end = 0;
-  /** The bytes of compressed layers that have also been stored decompressed. */
-  #replacedBytes = 0;
-
-  constructor(file: FileHandle, folder: string) {
-    this.#file = file;
-    this.#folder = folder;
-  }
-
-  async add(name: string, bytes: ByteStream): Promise<void> {
-    const hash = createHash("sha256");
-    const range = await this.append(bytes, hash);
-    this.#register(name, `sha256:${hash.digest("hex")}`, range);
-  }
-
-  /** Like `add`, for bytes that `append` has stored. */
-  async addStored(name: string, range: Range): Promise<void> {
-    const read = (length: number): ByteStream => readRange(this.#file, range.start, range.start + length);
-    if (isCompressed(Buffer.concat(await Array.fromAsync(read(MAGIC_LENGTH))))) {
-      this.#replacedBytes += range.sizeBytes;
-      return await this.add(name, decompressed(read(range.sizeBytes)));
-    }
-    const hash = createHash("sha256");
-    for await (const chunk of read(range.sizeBytes)) hash.update(chunk);
-    this.#register(name, `sha256:${hash.digest("hex")}`, range);
-  }
-
-  async append(bytes: ByteStream, hash?: Hash): Promise<Range> {
-    const start = this.#end;
-    for await (const chunk of bytes) {
-      this.#end += chunk.length;
-      if (this.#end - this.#replacedBytes > MAX_IMAGE_BYTES)
-        throw new DavitError("too_large", `it is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
-      hash?.update(chunk);
-      await this.#file.appendFile(chunk).catch((cause: unknown) => Promise.reject(writeError(this.#folder, cause)));
-    }
-    return { start, sizeBytes: this.#end - start };
-  }
-
-  #register(name: string, digest: string, range: Range): void {
-    this.digestByName.set(posix.normalize(name), digest);
-    this.#ranges.set(digest, range);
-  }
-
-  async sizeOf(digest: string): Promise<number | undefined> {
-    return this.#ranges.get(digest)?.sizeBytes ?? this.skippedSizes.get(digest);
-  }
-
-  read({ digest, sizeBytes }: ImageBlob, offset = 0): ByteStream {
-    if (this.skippedSizes.has(digest)) throw new SkippedLayerError(`the layer ${digest} was skipped`);
-    const start = this.#ranges.get(digest)?.start ?? this.#end;
-    return readRange(this.#file, start + offset, start + sizeBytes);
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#file.close();
   }
 }
 

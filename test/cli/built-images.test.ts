@@ -151,6 +151,18 @@ test("an image that the cluster has is not read from Docker again", async () => 
   expect(await build("one")).toEqual({ ...first, saves: 0 });
 });
 
+test.each([
+  ["unix:///var/run/docker.sock", "tag push rmi save"],
+  ["ssh://builder", "save"],
+])("an engine at %s that cannot reach davit gets the commands: %s", async (address, commands) => {
+  const { build, write, cwd } = await withLargeBase();
+  write(".docker/before-context", `echo ${address}`);
+  write(".docker/before-push", "exit 1");
+  expect((await build("two")).code).toBe(0);
+  const calls = readFileSync(join(cwd, ".docker/calls"), "utf8").replaceAll("\n", " ");
+  expect(calls).toBe(`build image context ${commands} rmi `);
+});
+
 test("an image is read again if the coordinator loses a layer that was skipped", async () => {
   const { build, write, backend, base, socketPath } = await withLargeBase();
   write(".docker/before-save", `find ${join(socketPath, "../images")} -name '*${digestOf(base).slice(7)}' -delete`);

@@ -8,7 +8,8 @@ import { expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { isImageName } from "../../src/core/model/image-name.ts";
 import { builtImageName, referenceHasDigest, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
-import { readArchive, SkippedLayerError } from "../../src/images/read-archive.ts";
+import { readArchive } from "../../src/images/read-archive.ts";
+import { SkippedLayerError } from "../../src/images/unpacked-files.ts";
 import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
 import { classicFiles, configOf, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
 

@@ -21,6 +21,12 @@ const API = "127.0.0.1:7373";
 const MANUAL = readFileSync(join(import.meta.dirname, "../../docs/ci.md"), "utf8");
 const CA_FILE = join(lab.directory, "registry", "ca.crt");
 const LAYER_BYTES = 2_000_000;
+/** Runs docker on a lab host. With the file `is-local`, a push from there reaches this machine's loopback address. */
+const DOCKER = `#!/bin/bash
+cd "$(dirname "$0")"; echo $1 >> calls
+[[ -e is-local && "$*" =~ ^push\\ (127.0.0.1:[0-9]+) ]] && forward="-S none -R \${BASH_REMATCH[1]}:\${BASH_REMATCH[1]}"
+exec ssh -F ${lab.directory}/ssh/config $forward $ENGINE docker "\${@@Q}"
+`;
 let cluster: Cluster;
 let shop: LabStack;
 let folder: string;
@@ -41,9 +47,7 @@ beforeAll(async () => {
     join(folder, "compose.yaml"),
     "services: {web: {build: ., deploy: {mode: global, update_config: {parallelism: 3}}}}",
   );
-  writeFileSync(join(folder, "docker"), `#!/bin/sh\nexec ssh -F ${lab.directory}/ssh/config $ENGINE docker "$@"\n`, {
-    mode: 0o755,
-  });
+  writeFileSync(join(folder, "docker"), DOCKER, { mode: 0o755 });
   await lab.on(USER, `mkdir -p ${folder} && head -c 10000000 /dev/urandom > ${folder}/base`);
 });
 afterAll(() => cluster.down());
@@ -58,9 +62,9 @@ async function push(name: string, engine = USER) {
   );
 }
 
-function edit(version: string, bytes = LAYER_BYTES) {
+function edit(version: string, bytes = LAYER_BYTES, engine = USER) {
   const file = `FROM ${shop.image("v1")}\nCOPY base /\nCOPY app /\nENV WEB_VERSION=${version}`;
-  return lab.on(USER, `cd ${folder} && head -c ${bytes} /dev/urandom > app && echo '${file}' > Dockerfile`);
+  return lab.on(engine, `cd ${folder} && head -c ${bytes} /dev/urandom > app && echo '${file}' > Dockerfile`);
 }
 
 async function versions() {
@@ -265,4 +269,27 @@ test("removing unused images deletes them from the coordinator and all nodes", a
     return [...(await Promise.all(cluster.nodes.map(storedOn))), ...readdirSync(stored())].join("") === "";
   });
   expect(await lab.on("n1", `docker images -q ${shop.image("v2")}`)).not.toBe("");
+});
+
+test.each([
+  ["an old Docker", USER],
+  ["the classic image store", "n2"],
+  ["containerd's image store", "n3"],
+])("with %s, a new build is saved whole only if the engine cannot reach davit", async (_, engine) => {
+  writeFileSync(join(folder, "compose.yaml"), "services: {web: {build: .}}");
+  await lab.on(engine, `mkdir -p ${folder} && head -c 11000000 /dev/urandom > ${folder}/base`);
+  const deploy = async (version: string) => {
+    await edit(version, LAYER_BYTES, engine);
+    writeFileSync(join(folder, "calls"), "");
+    await davit(["deploy", "--build"], engine);
+    expect(await versions()).toEqual([version]);
+    return readFileSync(join(folder, "calls"), "utf8");
+  };
+  await deploy("first");
+  writeFileSync(join(folder, "is-local"), "");
+  const calls = (await deploy("second")) + (await deploy("third"));
+  rmSync(join(folder, "is-local"));
+  expect(calls).not.toContain("save");
+  expect(await deploy("fourth")).toContain("push\nrmi\nsave");
+  expect(await lab.on(engine, "docker images --digests")).not.toContain("davit-build");
 });

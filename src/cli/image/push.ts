@@ -1,7 +1,6 @@
 // Pushes images to the cluster from this machine's Docker, a file or standard input. Chooses their names, warns about
 // nodes with a different platform, and uploads them.
 
-import { spawn } from "node:child_process";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -10,16 +9,22 @@ import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf, rethrowAsTooOld } from "../../core/model/errors.ts";
 import { isImageName } from "../../core/model/image-name.ts";
 import { shortReference } from "../../core/model/image.ts";
-import { type Archive, type ArchivedImage, readArchive, SkippedLayerError } from "../../images/read-archive.ts";
-import { type ByteStream, inLargeChunks } from "../../images/streams.ts";
+import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
+import { receivePush } from "../../images/receive-push.ts";
+import type { ByteStream } from "../../images/streams.ts";
+import { SkippedLayerError } from "../../images/unpacked-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
+import { createLoopbackPush, inspectImage, isEngineLocal, streamDockerSave } from "./local-docker.ts";
 import { tagImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
 
 /** Default directory for temporary files. /tmp is often in memory, and so unsuitable for large files. */
 const DEFAULT_TEMP_DIR = "/var/tmp";
 const ARCHIVE_PATH_PATTERN = /^[./]|\.(tar|tgz|gz|zst)$/i;
 const IMAGE_ID_PATTERN = /^(sha256:)?[0-9a-f]{12,64}$/;
+
+/** Reads images into a temporary file in `folder`. */
+type Reader = (folder: string) => Promise<Archive>;
 
 export type PushOptions = { readonly name?: string; readonly stack?: string };
 
@@ -48,24 +53,31 @@ async function uploadImages(
   return await uploadArchive(context, source, streamFile(resolve(context.cwd, source)), options);
 }
 
-/** Uploads the image that this machine's Docker has under `tag`. `digests` are its ID and then those of its layers. */
+/** Uploads the image that this machine's Docker has under `tag`. Reads as little of it as the engine allows. */
 export async function uploadBuiltImage(
   context: CliContext,
   tag: string,
-  digests: readonly string[],
   options: Required<PushOptions>,
 ): Promise<readonly UploadedImage[]> {
-  const stored = await findStored(context, digests, options.stack);
+  const image = await inspectImage(context, tag);
+  const uploadWhole = (): Promise<readonly UploadedImage[]> =>
+    uploadArchive(context, options.name, streamDockerSave(context, tag), options);
+  if (image === undefined) return await uploadWhole();
   // In Docker's classic image store, the ID is the digest of the configuration.
-  const [config] = digests;
-  if (config !== undefined && digests.every((digest) => stored.has(digest)))
-    return [{ ...options, config, sentBytes: 0 }];
+  const digests = [image.id, ...image.layers];
+  const stored = await findStored(context, digests, options.stack);
+  if (stored.size === 0) return await uploadWhole();
+  if (digests.every((digest) => stored.has(digest))) return [{ ...options, config: image.id, sentBytes: 0 }];
+  const save: Reader = (folder) => readArchive(streamDockerSave(context, tag), folder, stored);
+  // If the cause of a failed push matters, such as a full disk, the save reports it.
+  const receive: Reader = (folder) =>
+    receivePush(image, stored, folder, createLoopbackPush(context, tag)).catch(() => save(folder));
   try {
-    return await uploadArchive(context, options.name, streamDockerSave(context, tag), options, stored);
+    return await readAndUpload(context, options.name, (await isEngineLocal(context)) ? receive : save, options);
   } catch (error) {
     // The coordinator has lost a layer meanwhile, or a standby without it has taken over.
     if (!(error instanceof SkippedLayerError)) throw error;
-    return await uploadArchive(context, options.name, streamDockerSave(context, tag), options);
+    return await uploadWhole();
   }
 }
 
@@ -128,12 +140,20 @@ async function uploadArchive(
   sourceName: string,
   input: ByteStream,
   options: PushOptions,
-  skippedLayers?: ReadonlySet<string>,
+): Promise<readonly UploadedImage[]> {
+  return await readAndUpload(context, sourceName, (folder) => readArchive(input, folder), options);
+}
+
+async function readAndUpload(
+  context: CliContext,
+  sourceName: string,
+  read: Reader,
+  options: PushOptions,
 ): Promise<readonly UploadedImage[]> {
   const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
   const platforms = await nodesByPlatformForPush(context);
   printInfo(context, `reading ${sourceName}`);
-  await using archive = await readImageArchive(context, sourceName, input, skippedLayers);
+  await using archive = await readImageArchive(context, sourceName, read);
   const uploadedImages: UploadedImage[] = [];
   for (const [name, image] of chooseImages(sourceName, archive.images, explicitName, platforms)) {
     const incompatibleNodes = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
@@ -179,14 +199,9 @@ function chooseImages(
   );
 }
 
-async function readImageArchive(
-  context: CliContext,
-  sourceName: string,
-  input: ByteStream,
-  skippedLayers: ReadonlySet<string> | undefined,
-): Promise<Archive> {
+async function readImageArchive(context: CliContext, sourceName: string, read: Reader): Promise<Archive> {
   try {
-    return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR, skippedLayers);
+    return await read(context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR);
   } catch (cause) {
     if (!(cause instanceof DavitError)) throw cause;
     const defaultHint =
@@ -210,27 +225,5 @@ async function* streamFile(path: string): AsyncGenerator<Uint8Array> {
       hint: "name an archive written by docker save, or a local image",
       cause,
     });
-  }
-}
-
-async function* streamDockerSave({ cwd, env }: CliContext, image: string): AsyncGenerator<Uint8Array> {
-  const child = spawn("docker", ["save", "--", image], { cwd, env: { ...env }, stdio: ["ignore", "pipe", "pipe"] });
-  let stderrTail = "";
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderrTail = (stderrTail + text).slice(-1_000)));
-  const failure = new Promise<string | undefined>((done) => {
-    child.on("error", (error: NodeJS.ErrnoException) =>
-      done(error.code === "ENOENT" ? "the docker command is not installed on this machine" : reasonOf(error)),
-    );
-    child.on("close", (code) => done(code === 0 ? undefined : `docker save failed: ${stderrTail.trim()}`));
-  });
-  try {
-    if (child.pid !== undefined) yield* inLargeChunks(child.stdout as ByteStream);
-    const reason = await failure;
-    if (reason !== undefined)
-      throw new DavitError("engine_failed", reason, {
-        hint: "check the name with docker image ls, or push an archive: davit image push FILE.tar",
-      });
-  } finally {
-    child.kill();
   }
 }

@@ -23,7 +23,7 @@ import { matchesStack, otherStackError } from "../../core/model/stack-name.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest } from "./pushed-digests.ts";
 import type { UploadedImage } from "../image/upload.ts";
-import { buildImage, listDigests, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
+import { buildImage, newPrivateTag, pushToRegistry, removePrivateTags } from "./docker-build.ts";
 import { readGitSource } from "./git-source.ts";
 import { prepareSourcesHash } from "./sources-hash.ts";
 import { findOneOffImages } from "./stale-images.ts";
@@ -342,7 +342,7 @@ async function upload(
   const [name, ...otherNames] = new Set(specs.filter(({ image }) => !isRegistryImage(image)).map(localNameOf));
   if (name === undefined) return [];
   const client = await context.client();
-  const images = await uploadBuiltImage(context, privateTag, await listDigests(context, privateTag), { name, stack });
+  const images = await uploadBuiltImage(context, privateTag, { name, stack });
   const record = supports(await client("GET /v1/version"), "stackInputs") ? { build: await build } : {};
   return images
     .map((image) => ({ ...image, ...record }))

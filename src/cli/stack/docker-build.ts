@@ -2,12 +2,12 @@
 // name at any time, so each build also gets a private tag. An image ID would not do: docker writes it to a file, which
 // is out of reach if docker runs in a sandbox or on another machine.
 
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { promisify } from "node:util";
 import type { BuildSpec } from "../../compose/spec/build.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
+import { tryDocker } from "../image/local-docker.ts";
 import { dockerfilePath } from "./dockerfile.ts";
 import { parsePushedDigest } from "./pushed-digests.ts";
 
@@ -27,14 +27,6 @@ export function newPrivateTag(): string {
 /** Keeps the layers, which are the cache of the next build. */
 export async function removePrivateTags(context: CliContext, tags: readonly string[]): Promise<void> {
   await tryDocker(context, ["rmi", "--no-prune", ...tags]);
-}
-
-/** Returns the image's ID, and then the digests of its layers. Returns none if `docker` does not tell them. */
-export async function listDigests(context: CliContext, tag: string): Promise<readonly string[]> {
-  const format = "{{.Id}}{{range .RootFS.Layers}} {{.}}{{end}}";
-  const output = await tryDocker(context, ["image", "inspect", "--format", format, tag]);
-  // Podman prints the ID without its algorithm.
-  return (output.match(/\b[0-9a-f]{64}\b/g) ?? []).map((hex) => `sha256:${hex}`);
 }
 
 export async function buildImage(
@@ -185,13 +177,4 @@ function runDocker(
     child.stdin?.on("error", () => {});
     child.stdin?.end(input);
   });
-}
-
-/** Returns the output of `docker`, or "" if it fails. */
-async function tryDocker({ cwd, env }: CliContext, argv: readonly string[]): Promise<string> {
-  try {
-    return (await promisify(execFile)("docker", argv, { cwd, env })).stdout;
-  } catch {
-    return "";
-  }
 }
