@@ -332,3 +332,13 @@ test.each([
     expect([world.status(1)?.attempt, world.status(1)?.healthy]).toEqual([2, isReadyAgain]);
   },
 );
+
+test("the time that Docker takes to start a container does not count as its uptime", async () => {
+  const world = await new AgentWorld().start();
+  world.engine.startDelayMs = 3_000;
+  await world.assign(taskAssignmentOf(1, { settleMs: 1_000 }));
+  await world.clock.advance(3_900);
+  expect([world.status(1)?.state, world.status(1)?.healthy]).toEqual(["running", undefined]);
+  await world.clock.advance(200);
+  expect(world.status(1)?.healthy).toBe(true);
+});

@@ -33,6 +33,7 @@ export type EngineCall = keyof ContainerEngine;
 type Listener = { readonly onEvent: (event: EngineEvent) => void; readonly end: (error: Error) => void };
 
 export class FakeEngine implements ContainerEngine {
+  startDelayMs = 0;
   readonly #clock: Clock;
   readonly #listeners = new Set<Listener>();
   readonly #faults = new Map<EngineCall, EngineError>();
@@ -204,12 +205,9 @@ export class FakeEngine implements ContainerEngine {
       .find((port) => container.request?.task.hostPorts.some((own) => own.published === port.published));
     if (taken !== undefined)
       throw new EngineError("port_taken", `Bind for 0.0.0.0:${taken.published} failed: port is already allocated`);
-    this.containersById.set(id, {
-      ...container,
-      state: "running",
-      startedAtMs: this.#clock.nowMs(),
-      pid: ++this.#pids,
-    });
+    const startedAtMs = this.#clock.nowMs();
+    if (this.startDelayMs > 0) await new Promise<void>((resolve) => this.#clock.after(this.startDelayMs, resolve));
+    this.containersById.set(id, { ...container, state: "running", startedAtMs, pid: ++this.#pids });
     this.#emit({ kind: "container", action: "start", containerId: id });
   }
 

@@ -149,13 +149,21 @@ export function withCheckResult(run: TaskRun, health: Health): TaskRun {
   return output === undefined || output === probeAnswer ? run : { ...run, status: { ...status, probeAnswer: output } };
 }
 
+/**
+ * Docker notes a container's start before it creates the process, which takes seconds on a busy host. So its time counts
+ * only for a container that is older than the agent's record of it.
+ */
+function runningSinceMs({ attemptAtMs, status: { startedAtMs = Infinity, stateAtMs } }: TaskRun): number {
+  return startedAtMs < attemptAtMs ? startedAtMs : stateAtMs;
+}
+
 function healthFromUptime(
   input: ReadinessInput,
   assignment: TaskAssignment,
   run: TaskRun,
   { pid }: ObservedContainer,
 ): Health {
-  const readyAtMs = (run.status.startedAtMs ?? input.nowMs) + assignment.settleMs;
+  const readyAtMs = runningSinceMs(run) + assignment.settleMs;
   // If the wall clock was set back, the task must not stay pending for long.
   if (input.nowMs < readyAtMs && readyAtMs <= input.nowMs + assignment.settleMs)
     return { kind: "pending", wakeAtMs: readyAtMs };
