@@ -1,5 +1,5 @@
 // Measures how long one edited line takes until it is live, for three services from one large image. The baseline is
-// Docker Compose on the developer's machine, plus one `docker save`, without which no image leaves that machine.
+// Docker Compose on the developer's machine, plus one `docker save`.
 
 import { randomFillSync } from "node:crypto";
 import type { Lab } from "../test/lab/lab.ts";
@@ -10,6 +10,8 @@ const MAX_RATIO = 1.2;
 const FILE_COUNT = 5_000;
 const FILE_BYTES = 100_000;
 const DAVIT = "davit deploy --build";
+/** With another path of the socket, davit saves the whole image, as it does with Docker Desktop. */
+const DAVIT_WITH_SAVE = `DOCKER_HOST=unix:///run/./docker.sock ${DAVIT}`;
 const COMPOSE = "docker compose up --build --wait";
 
 const COMPOSE_FILE = `services:
@@ -32,7 +34,7 @@ export async function measureRebuild(lab: Lab, runs: number): Promise<readonly R
   writeProject(lab, workstation);
   const classic = await measureEdits(lab, workstation, "classic image store", runs);
   await switchToContainerd(lab, workstation);
-  return [classic, await measureEdits(lab, workstation, "containerd's image store", runs)];
+  return [...classic, ...(await measureEdits(lab, workstation, "containerd's image store", runs))];
 }
 
 async function switchToContainerd(lab: Lab, { host, time }: Workstation): Promise<void> {
@@ -47,7 +49,7 @@ async function switchToContainerd(lab: Lab, { host, time }: Workstation): Promis
     throw new Error(`${host} does not use containerd's image store`);
 }
 
-async function measureEdits(lab: Lab, workstation: Workstation, store: string, runs: number): Promise<Row> {
+async function measureEdits(lab: Lab, workstation: Workstation, store: string, runs: number): Promise<readonly Row[]> {
   let edits = 0;
   const editAndRun = async (command: string, host: string): Promise<number> => {
     const line = `edit ${++edits} with ${store}`;
@@ -59,20 +61,24 @@ async function measureEdits(lab: Lab, workstation: Workstation, store: string, r
   };
   await editAndRun(COMPOSE, workstation.host);
   await editAndRun(DAVIT, "n1");
-  const [ours, compose, save]: [number[], number[], number[]] = [[], [], []];
+  const [ours, withSave, compose, save]: [number[], number[], number[], number[]] = [[], [], [], []];
   for (let run = 0; run < runs; run++) {
     compose.push(await editAndRun(COMPOSE, workstation.host));
     save.push(await workstation.time("docker save notes-web >/dev/null"));
     ours.push(await editAndRun(DAVIT, "n1"));
+    withSave.push(await editAndRun(DAVIT_WITH_SAVE, "n1"));
   }
-  const ratio = median(ours) / (median(compose) + median(save));
-  return {
-    what: `an edited line is live, ${store}`,
-    davit: `${formatWithRange(ours)} (× ${ratio.toFixed(2)})`,
-    floor: `Compose ${seconds(median(compose))}, docker save ${seconds(median(save))}`,
-    target: `≤ ${MAX_RATIO} × both`,
-    holds: ratio <= MAX_RATIO,
+  const rowOf = (what: string, times: readonly number[]): Row => {
+    const ratio = median(times) / (median(compose) + median(save));
+    return {
+      what,
+      davit: `${formatWithRange(times)} (× ${ratio.toFixed(2)})`,
+      floor: `Compose ${seconds(median(compose))}, docker save ${seconds(median(save))}`,
+      target: `≤ ${MAX_RATIO} × both`,
+      holds: ratio <= MAX_RATIO,
+    };
   };
+  return [rowOf(`an edited line is live, ${store}`, ours), rowOf("the same through docker save", withSave)];
 }
 
 /** Half of each library is random, so that the image compresses about as well as real ones. */
