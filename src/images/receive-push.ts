@@ -130,6 +130,7 @@ class Registry implements AsyncDisposable {
   }
 }
 
+/** The engine would keep its connections open after the push. */
 function respond(status: number, headers: Readonly<Record<string, string>> = {}): Response {
-  return new Response(null, { status, headers });
+  return new Response(null, { status, headers: { ...headers, connection: "close" } });
 }

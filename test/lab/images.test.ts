@@ -23,7 +23,7 @@ const CA_FILE = join(lab.directory, "registry", "ca.crt");
 const LAYER_BYTES = 2_000_000;
 /** Runs docker on a lab host. With the file `is-local`, a push from there reaches this machine's loopback address. */
 const DOCKER = `#!/bin/bash
-cd "$(dirname "$0")"; echo $1 >> calls
+cd "$(dirname "$0")"; echo $1 >> ../docker-calls
 [[ -e is-local && "$*" =~ ^push\\ (127.0.0.1:[0-9]+) ]] && forward="-S none -R \${BASH_REMATCH[1]}:\${BASH_REMATCH[1]}"
 exec ssh -F ${lab.directory}/ssh/config $forward $ENGINE docker "\${@@Q}"
 `;
@@ -280,10 +280,10 @@ test.each([
   await lab.on(engine, `mkdir -p ${folder} && head -c 11000000 /dev/urandom > ${folder}/base`);
   const deploy = async (version: string) => {
     await edit(version, LAYER_BYTES, engine);
-    writeFileSync(join(folder, "calls"), "");
+    writeFileSync(join(folder, "../docker-calls"), "");
     await davit(["deploy", "--build"], engine);
     expect(await versions()).toEqual([version]);
-    return readFileSync(join(folder, "calls"), "utf8");
+    return readFileSync(join(folder, "../docker-calls"), "utf8");
   };
   await deploy("first");
   writeFileSync(join(folder, "is-local"), "");
