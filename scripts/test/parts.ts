@@ -70,8 +70,8 @@ export const PARTS: readonly Part[] = [
   {
     ...unit(
       "root-unit",
-      "test/agent/volumes/{moment,transfer}.*",
-      "test/coordinator/volumes/restic-client.*",
+      "test/agent/volumes/{archives,moment,transfer}.*",
+      "test/coordinator/volumes/restic-*",
       "test/store/durability.*",
     ),
     needs: "root",

@@ -1,73 +1,20 @@
-// Tests moves, replicas, imports and exports from the coordinator's clients to the agent's operations, with the real
-// rsync and tar. The tests change owners and mount a small disk, so they need root.
+// Tests moves and replicas from the coordinator's clients to the agent's operations, with the real rsync. The tests
+// change owners and mount a small disk, so they need root.
 
-import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
-import { afterAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { createVolumeClient, type VolumeClientInput } from "../../../src/coordinator/volumes/volume-client.ts";
-import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
-import type { Volume } from "../../../src/core/model/records.ts";
-import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
-import type { MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { recordSnapshotId } from "../../../workers/agent/volumes/backup/known-snapshots.ts";
 import { isHarmlessFileError } from "../../../workers/agent/volumes/transfer/file-errors.ts";
-import { tarOf } from "../../tar-archive.ts";
-import { type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
-import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
-import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
-import { LocalNode, localTransports } from "./local-node.ts";
 import { checkIsPlainFolder } from "../../../workers/agent/volumes/plain-folder.ts";
-import { CHANGES, DESCRIBE_CONTENTS, FILL } from "./sample-files.ts";
+import { CHANGES } from "./sample-files.ts";
+import { CONTAINER, contentsOf, COPYING, DATA, INCOMING, mountDisk, useTwoNodes, VOLUME } from "./two-nodes.ts";
 
-const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
-const input = {
-  ...localTransports(from, to),
-  clusterId: "c",
-  supportsVolumeOperations: () => true,
-} as unknown as VolumeClientInput;
-const [volumes, replicas] = [createVolumeClient(input), createVolumeReplicaClient(input)];
-const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;
-const [DATA, INCOMING, COPYING] = ["data", "davit-incoming-v1", "davit-copying-v1"].map(
-  (name) => `volumes/${name}/_data`,
-) as [string, string, string];
-const CONTAINER: MountingContainer = { id: "1", name: "db", state: "running", labels: {} };
+const { from, to, input, volumes, replicas, write, failReads, fill } = useTwoNodes();
 
-beforeEach(() => {
-  for (const host of [from, to]) host.reset();
-  from.sh(`mkdir -p ${DATA}/a; cd ${DATA}; head -c 100000 /dev/urandom > a/large; echo 1 > small`);
-});
-afterAll(() => {
-  for (const host of [from, to]) host.remove();
-});
-
-const contentsOf = (host: LocalNode, folder: string): string => host.sh(`cd ${folder}; ${DESCRIBE_CONTENTS}`);
-const write = (script: string): string => from.sh(`cd ${DATA}; ${script}`);
 const copy = (isLast = false): Promise<void> => volumes.copy(from.node, to.node, VOLUME, isLast);
 const sync = (): Promise<boolean> => replicas.sync(from.node, to.node, VOLUME, false);
 const activateReplica = (): string =>
   to.sh(`rm -rf ${DATA}; mkdir -p volumes/data; mv ${COPYING} ${DATA}; rm -r volumes/davit-copying-v1`);
 const checkMove = (isKnown = false): Promise<void> => volumes.checkMove(from.node, to.node, [VOLUME], () => isKnown);
-
-async function* chunksOf(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  for (let offset = 0; offset < bytes.length; offset += 65_536) yield bytes.subarray(offset, offset + 65_536);
-}
-
-/** Gives the node's volumes a small disk. */
-function mountDisk(host: LocalNode, options: string): void {
-  host.sh(`mount -t tmpfs -o ${options} tmpfs volumes`);
-  onTestFinished(() => void host.sh("umount -l volumes"));
-}
-
-/** Mounts a regular file over `a/large` that cannot be read: the loopback interface has no speed. */
-function failReads(file = "/sys/class/net/lo/speed"): () => void {
-  write(`mount --bind -o ro ${file} a/large`);
-  const repair = (): void => void write("! mountpoint -q a/large || umount a/large");
-  onTestFinished(repair);
-  return repair;
-}
-
-const fill = (): string => write(FILL);
 
 describe.each(Object.entries(CHANGES))("when %s", (_name, change) => {
   test("the last pass of a volume move makes the copy identical to the source", async () => {
@@ -263,31 +210,6 @@ test("if a volume grows after the check for free space, copying it stops before 
   await expect(copy()).rejects.toMatchObject({ code: "conflict", kind: "no_space" });
 });
 
-describe("an export", () => {
-  test("exporting and importing a volume preserves sparse files, extended attributes, and the numeric IDs in ACLs", async () => {
-    fill();
-    write("truncate -s 50M sparse");
-    const archive = Buffer.concat(await Array.fromAsync(volumes.exportArchive(from.node, VOLUME)));
-    expect([archive.length < 1_000_000, archive.includes("user:33:r--")]).toEqual([true, true]);
-    await volumes.importArchive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)));
-    expect([contentsOf(to, INCOMING), to.sh(`stat -c %b ${INCOMING}/sparse`)]).toEqual([contentsOf(from, DATA), "0"]);
-  });
-
-  test("a volume export fails if a file cannot be read, and both tar and a volume import reject the partial archive", async () => {
-    write("head -c 100000 /dev/urandom > 0; cp 0 z");
-    // tar would skip the default file, because it looks like one hole. Nobody can open this one for reading.
-    failReads("/proc/sys/vm/drop_caches");
-    const chunks: Uint8Array[] = [];
-    const read = async (): Promise<void> => {
-      for await (const chunk of volumes.exportArchive(from.node, VOLUME)) chunks.push(chunk);
-    };
-    await expect(read()).rejects.toThrow("a/large: Cannot open");
-    const archive = Buffer.concat(chunks);
-    expect(spawnSync("tar", ["-t"], { input: archive }).status).toBe(2);
-    await expect(Array.fromAsync(validateTarStream("import", chunksOf(archive)))).rejects.toThrow("cut off");
-  });
-});
-
 test.each([
   ["tar: ./a: Warning: Read error at byte 0, while reading 10240 bytes: Input/output error", false],
   ["find: './a': Input/output error", false],
@@ -300,92 +222,6 @@ test.each([
     expect([isHarmlessFileError(line, false), isHarmlessFileError(line, true)]).toEqual([expected, false]);
   },
 );
-
-describe("an import", () => {
-  test.each([
-    ["file", "2750"],
-    [".", "711"],
-  ])(
-    "importing an archive of %s into a volume counts the replaced files, and gives the top folder the mode %s",
-    async (path, mode) => {
-      write("chmod 2750 .");
-      const archive = chunksOf(tarOf("chmod 711 .; touch file", path));
-      expect(await volumes.importArchive(from.node, VOLUME, archive)).toMatchObject({ replacedFiles: 2 });
-      expect(from.sh(`stat -c %a ${INCOMING}; ls ${INCOMING}`)).toBe(`${mode}\nfile`);
-    },
-  );
-
-  test("a volume import changes nothing if the old and new data do not both fit, unless the user allows deleting the unused old data", async () => {
-    mountDisk(to, "size=60m");
-    to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
-    const receive = (mayDelete: boolean): Promise<unknown> =>
-      volumes.importArchive(
-        to.node,
-        VOLUME,
-        chunksOf(readFileSync(`${to.root}/new.tar`)),
-        mayDelete ? { neededBytes: 13e6 } : undefined,
-      );
-    await expect(receive(false)).rejects.toMatchObject({
-      kind: "no_space",
-      hint: expect.stringContaining("--delete-previous"),
-    });
-    to.users = [{ ...CONTAINER, labels: { "davit.task": "t" } }];
-    await expect(receive(true)).rejects.toThrow("container db uses it");
-    expect(to.sh(`ls volumes; ls ${DATA}`)).toBe("data\nold");
-    to.users = [];
-    expect(await receive(true)).toEqual({ replacedFiles: 1, isPreviousDataDeleted: true });
-    expect(to.sh(`ls ${DATA}; ls ${INCOMING}`)).toBe("new");
-  });
-
-  test("a volume import does not delete the previous data if a task has had it during the upload", async () => {
-    mountDisk(to, "size=60m");
-    to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
-    let nowMs = 1;
-    const ports = { volumes: to.volumes, disk: createVolumeDisk(), clock: { nowMs: () => nowMs++ }, newId: () => "id" };
-    const store = new VolumeStore({ ...ports, clusterId: "c" });
-    await store.assignRole({ volume: "data", assignment: { role: "primary" } });
-    const archive = readFileSync(`${to.root}/new.tar`);
-    async function* upload(): AsyncGenerator<Uint8Array> {
-      yield archive.subarray(0, 512);
-      await vi.waitFor(() => to.sh(`ls ${INCOMING}`), { timeout: 30_000 });
-      await store.releaseTask([{ name: "data" } as VolumeAssignment]);
-      yield* chunksOf(archive.subarray(512));
-    }
-    await expect(volumes.importArchive(to.node, VOLUME, upload(), { neededBytes: 13e6 })).rejects.toMatchObject({
-      kind: "data_changed",
-    });
-    expect(to.sh(`ls volumes; ls ${DATA}`)).toBe("data\nold");
-  });
-
-  test("when a volume import fails after deleting the previous data, the error says that this data was deleted", async () => {
-    mountDisk(to, "size=60m");
-    to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
-    const ports = { volumes: to.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
-    const store = new VolumeStore({ ...ports, clusterId: "c" });
-    const FIRST = nextLineage("g1");
-    const admit = (lineage: Lineage): Promise<unknown> =>
-      store.assignRole({ volume: "data", assignment: { role: "primary", lineage } });
-    await admit(FIRST);
-    const cutOff = validateTarStream("import", chunksOf(readFileSync(`${to.root}/new.tar`).subarray(0, 16_000_000)));
-    await expect(volumes.importArchive(to.node, VOLUME, cutOff, { neededBytes: 21e6 })).rejects.toThrow(
-      /cut off.*the volume is empty/,
-    );
-    expect(await store.list()).toEqual([]);
-    await expect(admit(FIRST)).rejects.toThrow("--delete-previous that has not finished");
-    await admit(nextLineage("g2", FIRST));
-    expect(await store.list()).toHaveLength(1);
-  });
-
-  test("a volume import deletes nothing for an archive that cannot fit even without the previous data", async () => {
-    mountDisk(to, "size=60m");
-    to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
-    const archive = chunksOf(readFileSync(`${to.root}/new.tar`));
-    await expect(volumes.importArchive(to.node, VOLUME, archive, { neededBytes: 70e6 })).rejects.toThrow(
-      "nothing was changed",
-    );
-    expect(to.sh(`ls ${DATA}`)).toBe("old");
-  });
-});
 
 test("a replica sync creates no hard links to existing data on the target node if that data must be kept", async () => {
   await sync();
@@ -424,18 +260,6 @@ test("a node lists the backups that it has recorded next to a volume's data, new
   expect(await volumes.recordedSnapshots(from.node, VOLUME)).toEqual([]);
   for (const snapshot of ["first", "last"]) await recordSnapshotId(`${from.root}/${DATA}`, snapshot);
   expect(await volumes.recordedSnapshots(from.node, VOLUME)).toEqual(["last", "first"]);
-});
-
-test("an import is refused at once if a container that davit does not manage uses the volume", async () => {
-  to.users = [CONTAINER];
-  const archive = chunksOf(new Uint8Array(1_024));
-  await expect(volumes.importArchive(to.node, VOLUME, archive)).rejects.toThrow("davit does not manage that container");
-});
-
-test("an archive that tar cannot unpack does not count as an outage", async () => {
-  to.sh("touch a; tar -cf bad.tar a; rm a; mkdir a; touch a/b; tar -rf bad.tar a/b; rm -r a");
-  const archive = chunksOf(readFileSync(`${to.root}/bad.tar`));
-  await expect(volumes.importArchive(to.node, VOLUME, archive)).rejects.toMatchObject({ code: "conflict" });
 });
 
 test("old data cannot be brought back on a full disk, nor replaced data while a container has it", async () => {

@@ -3,8 +3,6 @@
 
 import type { Mutant } from "./mutant.ts";
 
-const BACKUPS = "test/coordinator/volumes/restic-client.test.ts";
-const TRANSFERS = "test/agent/volumes/transfer.test.ts";
 const COMMANDS = "test/cli/volume-backups.test.ts";
 const FORMER_VOLUMES = "test/coordinator/volumes/former-volumes.test.ts";
 const REPLACED_DATA = "test/core/commands/volumes/replaced-data.test.ts";
@@ -29,49 +27,58 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "cleanSecrets",
     find: String.raw`.replace(/[\r\n]+$/, "")`,
     replace: "",
-    test: { file: BACKUPS, title: "strips line breaks" },
+    test: { file: "test/coordinator/volumes/restic-passwords.test.ts", title: "strips line breaks" },
   },
   {
     name: "a failure inside the pipe of a backup's command passes",
     in: "withPipefail",
     find: "return [...shell, text, ...args];",
     replace: "return argv;",
-    test: { file: BACKUPS, title: "fails inside a shell pipe" },
+    test: { file: "test/coordinator/volumes/restic-hooks.test.ts", title: "fails inside a shell pipe" },
   },
   {
     name: "a backup with unreadable files succeeds",
     in: "createSnapshot",
     find: "total === 0 ?",
     replace: "true ?",
-    test: { file: BACKUPS, title: "for a file that still exists, the backup fails" },
+    test: {
+      file: "test/coordinator/volumes/restic-backup.test.ts",
+      title: "for a file that still exists, the backup fails",
+    },
   },
   {
     name: "a trial restore passes although a file is missing",
     in: "findDifferences",
     find: "fingerprint === undefined ||",
     replace: "fingerprint === undefined || restoredFingerprint === undefined ||",
-    test: { file: BACKUPS, title: "detects a missing file" },
+    test: { file: "test/coordinator/volumes/restic-restore.test.ts", title: "detects a missing file" },
   },
   {
     name: "a restore fills the holes of sparse files",
     in: "restoreInto",
     find: 'supportsSparseFiles ? ["--sparse"] : []',
     replace: "[]",
-    test: { file: BACKUPS, title: "a sparse file that is larger than the disk" },
+    test: {
+      file: "test/coordinator/volumes/restic-restore.test.ts",
+      title: "a sparse file that is larger than the disk",
+    },
   },
   {
     name: "a move misses the files of a renamed folder",
     in: "RECORD_FORMAT",
     find: "%i %C@ %y",
     replace: "0 %T@ %y",
-    test: { file: TRANSFERS, title: "the last pass of a volume move makes the copy identical" },
+    test: {
+      file: "test/agent/volumes/transfer.test.ts",
+      title: "the last pass of a volume move makes the copy identical",
+    },
   },
   {
     name: "an export has zeros in place of what it could not read",
     in: "writeArchive",
     find: "stderrLines.length === 0 &&",
     replace: "",
-    test: { file: TRANSFERS, title: "a volume export fails if a file cannot be read" },
+    test: { file: "test/agent/volumes/archives.test.ts", title: "a volume export fails if a file cannot be read" },
   },
   {
     name: "a move waits for the open connections of the only task",
@@ -120,7 +127,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "recentBackups",
     find: "(standsForDay || precedesLoss)",
     replace: "standsForDay",
-    test: { file: BACKUPS, title: "does not push out the full snapshot" },
+    test: { file: "test/coordinator/volumes/restic-retention.test.ts", title: "does not push out the full snapshot" },
   },
   {
     name: "the snapshot of another cluster is protected for one backup only",
@@ -128,7 +135,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "keptUpTo(found.foreignSnapshot, true)",
     replace: "holds.keptBackups",
     test: {
-      file: "test/coordinator/volumes/volume-backup-controller.test.ts",
+      file: "test/coordinator/volumes/backup-retention.test.ts",
       title: "later backups keep the backup of another cluster",
     },
   },
@@ -207,7 +214,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "recentBackups",
     find: "nextMs > createdAtMs",
     replace: "atMs > createdAtMs",
-    test: { file: BACKUPS, title: "emptied and filled again" },
+    test: { file: "test/coordinator/volumes/restic-retention.test.ts", title: "emptied and filled again" },
   },
   {
     name: "a keep that is added after a loss of data removes the last full backup",
@@ -215,7 +222,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "inheritedBytes !== 0",
     replace: "inheritedBytes !== 0 && start.volume.backup?.keep !== undefined",
     test: {
-      file: "test/coordinator/volumes/volume-backup-controller.test.ts",
+      file: "test/coordinator/volumes/backup-retention.test.ts",
       title: "that is added after a loss of data",
     },
   },
@@ -259,14 +266,20 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "recordEarlyAnswers",
     find: 'observe(pin, { kind: "unchecked", ...copy })',
     replace: "pin",
-    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "if the newer data is deleted" },
+    test: {
+      file: "test/coordinator/volumes/history-coordinator-restore.test.ts",
+      title: "if the newer data is deleted",
+    },
   },
   {
     name: "a service starts on any node although one has its kept data",
     in: "earlierDataNodesOf",
     find: "keptDataOf(state, name)?.nodeIds.slice(0, 1) ?? ",
     replace: "",
-    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "starts on the node with its kept data" },
+    test: {
+      file: "test/coordinator/volumes/history-removed-volumes.test.ts",
+      title: "starts on the node with its kept data",
+    },
   },
   {
     name: "bringing back one volume's replaced data takes another volume back to an old copy",
@@ -280,7 +293,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "reconcileVolumePin",
     find: "withKeptDataChecked(state, volume, next)",
     replace: "next",
-    test: { file: "test/coordinator/volumes/volume-history.test.ts", title: "is marked once it starts empty" },
+    test: { file: "test/coordinator/volumes/history-removed-volumes.test.ts", title: "is marked once it starts empty" },
   },
   {
     name: "a node counts as silent because it has the old copy of a removed node's volume",
