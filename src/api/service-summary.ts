@@ -1,6 +1,9 @@
 // Defines the facts about a service from which its view and its problem are derived.
 
+import type { ServiceView } from "../contract/services.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
+
+export type ServiceProblem = NonNullable<ServiceView["problem"]>;
 
 /** A service with its current tasks, computed once for the service view and the progress view. */
 export type ServiceSummary = {
