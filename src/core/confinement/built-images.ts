@@ -7,7 +7,8 @@ import { splitDigest } from "../model/image.ts";
 import { registryOf } from "../model/registry-key.ts";
 import type { State } from "../model/world.ts";
 import { currentVersions, findMissingGrants, type Violation } from "../grants/missing-grants.ts";
-import { hubNameOf, type StackScope } from "../grants/stack-scope.ts";
+import { hubNameOf } from "../grants/image-scope.ts";
+import type { StackScope } from "../grants/stack-scope.ts";
 
 /** Leaves out the names that the stack already runs without a digest, so that a later push cannot block the stack. */
 export function builtImageViolations(before: State, after: State, scope: StackScope): readonly Violation[] {

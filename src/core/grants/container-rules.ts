@@ -90,15 +90,15 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
     return [{ what: `names its image by the ID ${image}`, remedy: "write the image's name and tag" }];
   const stored = isClusterImage(image);
   const name = grantedNameOf(image);
-  if (stored) return scope.ownsImage(image) ? [] : [notPushed(image, scope)];
+  if (stored) return scope.images.owns(image) ? [] : [notPushed(image, scope)];
   // Another spelling of the host could still name a stored image on a node.
   const registry = registryOf(image);
   if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
   if (registry === "docker.io" && !HUB_NAME.test(splitDigest(image).name))
     return refused(`uses the image ${image}, which cannot be an image of Docker Hub`);
-  if (registry === "docker.io" && scope.mayGetOthersImage(image)) return [notPushed(image, scope)];
+  if (registry === "docker.io" && scope.images.collidesWithAdminImage(image)) return [notPushed(image, scope)];
   const isOfficial = registry === "docker.io" && !name.includes("/");
-  if (scope.hasLoginFor(registry) && !isOfficial)
+  if (scope.images.hasLoginFor(registry) && !isOfficial)
     return requireGrant(`pulls ${name} with the cluster's login to ${registry}`, "image", name);
   // The node asks the registry from its own address and follows redirects, so a registry of the token's choice could
   // redirect the node to the node's loopback address or to any container.
@@ -111,7 +111,7 @@ function notPushed(image: string, scope: StackScope): RequiredGrant {
   const name = grantedNameOf(image);
   const grant = grantOf("image", name);
   const command = `davit image push --stack ${scope.stack} IMAGE`;
-  if (!scope.hasLostImage(image))
+  if (!scope.images.isOwnerUnknownAfterRestore(image))
     return {
       what: `uses the image ${name}, which was not pushed for it`,
       grant,

@@ -100,15 +100,15 @@ const portRule = fields<PortSpec>({
     // In host mode, two services can publish the same port. The second would take over the port once the first stops.
     if (!isGranted(scope.grants, grant)) return requireGrant(`publishes port ${ports}`, "port", ports);
     // In the other mode, `assignPublishedPorts` skips the reserved ports of a range.
-    const reserved = mode === "host" ? scope.reservedPortsIn({ from, to }, protocol) : [];
+    const reserved = mode === "host" ? scope.ports.reservedPortsIn({ from, to }, protocol) : [];
     if (from !== to)
-      return [...scope.othersHostPortsIn({ from, to }, protocol), ...reserved].map((port) => ({
+      return [...scope.ports.othersHostPortsIn({ from, to }, protocol), ...reserved].map((port) => ({
         what: `publishes a port of ${ports}, and ${port} is also used outside the stack`,
         grant: grantOf("port", `${port}${suffix}`),
         isExact: true,
         remedy: `choose a range without ${port}`,
       }));
-    if (!scope.takesOthersPort(from, protocol)) return requireGrant(`publishes port ${ports}`, "port", ports);
+    if (!scope.ports.takesOthersPort(from, protocol)) return requireGrant(`publishes port ${ports}`, "port", ports);
     const what = `publishes port ${ports}, which is also used outside the stack`;
     // With the grant, a port for all nodes would still be refused as taken.
     return [
@@ -132,7 +132,7 @@ function dnsNameRule(name: string, scope: StackScope): readonly RequiredGrant[] 
   const required = { what: `has the DNS name ${name}`, remedy: "choose a name without a dot" };
   if (!/^[a-z0-9-]+(\.[a-z0-9-]+)+$/.test(host)) return [required];
   const grant = grantOf("host", host);
-  if (!scope.isServedOutside(host)) return [{ ...required, grant }];
+  if (!scope.routes.isServedOutside(host)) return [{ ...required, grant }];
   // Without a grant that covers the name, the token need not learn that somebody uses it.
   const cause = isGranted(scope.grants, grant) && {
     what: `${required.what}, which is also used outside the stack`,
@@ -165,9 +165,9 @@ const templateRule = fields<TaskTemplate>({
 function hostRule(host: string, scope: StackScope, route: IngressSpec): readonly RequiredGrant[] {
   const nameError = hostNameError(host);
   if (nameError !== undefined) return [{ what: `has an invalid route: ${nameError}`, remedy: "correct the host name" }];
-  if (scope.isDashboardHost(host))
+  if (scope.routes.isDashboardHost(host))
     return [{ what: `serves the dashboard's host name ${host}`, remedy: "choose another host name" }];
-  if (!scope.takesOthersRequests(route)) return requireGrant(`serves the host name ${host}`, "host", host);
+  if (!scope.routes.takesOthersRequests(route)) return requireGrant(`serves the host name ${host}`, "host", host);
   const what = `serves the host name ${host}, which is also used outside the stack`;
   const remedy = "choose another host name, unless both sites are yours";
   return host.startsWith("*") ? refused(what) : [{ what, grant: grantOf("host", host), isExact: true, remedy }];

@@ -360,7 +360,7 @@ describe("confined tokens after a restore", () => {
       push(now, "app:1", "a", "shop");
       const backup = copyState(now.state);
       const reference = push(now, "app:1", "b", stack);
-      expect(new StackScope(restore(now, backup).world.state, "shop").ownsImage(reference)).toBe(false);
+      expect(new StackScope(restore(now, backup).world.state, "shop").images.owns(reference)).toBe(false);
     },
   );
 
@@ -405,7 +405,7 @@ describe("confined tokens after a restore", () => {
       const { world } = restore(now, backup);
       for (const spec of [{ ...web(), ingress }, publishing(web(), 8000), publishing(web(), 8000, 8009, "host")])
         expect(() => deployAsToken(world, spec)).toThrow("also used outside the stack");
-      expect(new StackScope(world.state, "blog").isServedOutside("blog.apps.test")).toBe(false);
+      expect(new StackScope(world.state, "blog").routes.isServedOutside("blog.apps.test")).toBe(false);
       deployAsToken(world, publishing(web(), 8000, 8009));
       deploy(world, lost);
       expect(lacking(world)).toEqual([]);
