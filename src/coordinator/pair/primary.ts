@@ -182,8 +182,8 @@ export class Primary {
         )
           grantedVoteIds.push(id);
       return (
-        (await this.#link.callForHead({ type: "handOver", given: grantedVoteIds }, ANSWER_TIMEOUT_MS)).row?.primary ===
-        pairRecord.standby
+        (await this.#link.sendAndGetHead({ type: "handOver", given: grantedVoteIds }, ANSWER_TIMEOUT_MS)).row
+          ?.primary === pairRecord.standby
       );
     } catch (error) {
       log.warn("cannot hand over to the standby", { reason: reasonOf(error) });

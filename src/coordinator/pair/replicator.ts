@@ -152,7 +152,7 @@ export class Replicator {
 
   async #sendMissing(): Promise<void> {
     if (this.#standbyHead === undefined)
-      this.#recordStandbyHead(await this.#link.callForHead({ type: "head" }, ANSWER_TIMEOUT_MS));
+      this.#recordStandbyHead(await this.#link.sendAndGetHead({ type: "head" }, ANSWER_TIMEOUT_MS));
     if (this.#standbyHead !== this.#backlogBase) await this.#sendDatabaseCopy();
     // During a copy, the backlog may have overflowed.
     if (this.#standbyHead !== this.#backlogBase) return this.wake();
@@ -189,7 +189,7 @@ export class Replicator {
   ): Promise<DatabaseHead> {
     for (let offset = 0; ; offset += DATA_PART_CHARS) {
       const part = { offset, length: text.length, text: text.slice(offset, offset + DATA_PART_CHARS) };
-      const standbyHead = await this.#link.callForHead({ type: "data", ...heads, ...part }, ANSWER_TIMEOUT_MS);
+      const standbyHead = await this.#link.sendAndGetHead({ type: "data", ...heads, ...part }, ANSWER_TIMEOUT_MS);
       if (offset + DATA_PART_CHARS >= text.length) return standbyHead;
       // A retry does not count as progress, because the transfer may keep failing.
       if (this.error === undefined) this.#noteProgress();

@@ -26,7 +26,7 @@ export class StandbyLink {
   }
 
   /** Resolves with what the standby has on its disk after the call. */
-  async callForHead(call: PairRequestBody, timeoutMs: number): Promise<DatabaseHead> {
+  async sendAndGetHead(call: PairRequestBody, timeoutMs: number): Promise<DatabaseHead> {
     const reply = await this.request(() => call, timeoutMs);
     if (reply.type !== "done") throw new DavitError("unavailable", "the machine is not a member of this pair");
     return reply.head;
