@@ -1,6 +1,7 @@
-// Handles the API endpoints for ingress routes, traffic statistics and certificates, and builds their views.
+// Handles the API endpoints for ingress routes, maintenance pages and certificates, and builds their views.
 
 import * as commands from "../core/commands/certificates.ts";
+import { setMaintenance } from "../core/commands/maintenance.ts";
 import type { Command } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
@@ -13,19 +14,14 @@ import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
 import { certificateName, optionsOf, type TrustedProxies } from "../core/model/ingress.ts";
 import { optionalField } from "../core/model/optional-field.ts";
 import type { World } from "../core/model/world.ts";
-import { findProblems } from "../core/problems/find-problems.ts";
-import { accessLogStream } from "./access-log-stream.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import { certificateState, certificateView, certificateViews } from "./certificate-views.ts";
-import { healthMetricLines } from "./health-metrics.ts";
-import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
-import { renderMetrics } from "./metrics.ts";
 import { waitForRoutes } from "./route-propagation.ts";
 import type * as contract from "../contract/ingress.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { serviceView, summarizeService, tasksByService } from "./service-views.ts";
-import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 import { unservedRoutes } from "./unserved-routes.ts";
+import { trafficHandlers } from "./traffic.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -44,7 +40,7 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
     "POST /v1/services/{ref}/maintenance": async ({ params, body, actor, ifMatch }) => {
       const service = resolveService(backend.world().state, params.ref);
       requireStackAccess(deps, actor, "service.maintenance", service.stack);
-      const command = commands.setMaintenance({ ref: service.id, ifMatch, isOn: body.on });
+      const command = setMaintenance({ ref: service.id, ifMatch, isOn: body.on });
       const { result } = await mutate(deps, actor, "service.maintenance", command);
       const laggingNodes = await waitForRoutes(deps, result.id);
       const world = backend.world();
@@ -89,35 +85,6 @@ function certificateWriteHandlers(deps: ApiDependencies, toView: (record: Certif
       const command = withPrecondition(name, ifMatch, commands.renewCertificate(name));
       return toView((await mutate(deps, actor, "certificate.renew", command)).result);
     },
-  } satisfies Partial<Handlers<typeof contract>>;
-}
-
-/** Returns the handlers for traffic statistics, metrics and access logs. */
-function trafficHandlers(deps: ApiDependencies) {
-  const { backend } = deps;
-  let inFlight: ReturnType<typeof collectTrafficStats> | undefined;
-  // Concurrent requests share one query of the nodes, so that callers cannot overload the nodes.
-  const collectSharedStats = (): ReturnType<typeof collectTrafficStats> =>
-    (inFlight ??= collectTrafficStats(backend).finally(() => void (inFlight = undefined)));
-
-  return {
-    "GET /v1/ingress/stats": async ({ query }) => {
-      const serviceId =
-        query.service === undefined ? undefined : resolveService(backend.world().state, query.service).id;
-      return ingressStatsView(backend.world().state, await collectSharedStats(), serviceId);
-    },
-    "GET /v1/metrics": async ({ actor }) => {
-      const [trafficStats, readings] = await Promise.all([collectSharedStats(), backend.usage.rawCounters()]);
-      const [views, allowedStack] = [clusterViews(deps), allowedStackOf(deps, actor)];
-      const problems = findProblems(views, backend.nowMs()).filter((problem) =>
-        isProblemVisible(problem, allowedStack),
-      );
-      return new Response(renderMetrics(backend.world(), trafficStats, readings, healthMetricLines(views, problems)), {
-        headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8", "cache-control": "no-store" },
-      });
-    },
-    "GET /v1/services/{ref}/access-log": ({ params, query, actor }) =>
-      accessLogStream(deps, actor, resolveService(backend.world().state, params.ref), query),
   } satisfies Partial<Handlers<typeof contract>>;
 }
 

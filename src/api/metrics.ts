@@ -11,7 +11,7 @@ import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
 import { headerLines, type MetricType, sampleLine } from "./prometheus-text.ts";
 import { toIsoTime } from "./view-helpers.ts";
 import type { NodeReading } from "./usage-backend.ts";
-import { volumeBackupView } from "./volumes/volume-backups.ts";
+import { volumeBackupView } from "./volumes/backup-views.ts";
 
 type MetricFamily = {
   readonly name: string;

@@ -18,7 +18,7 @@ import { type EventSink, eventStream } from "./event-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/nodes.ts";
 import { joiningHostView, nodeViews, peerCheckView, removedNodeView, toNodeView } from "./node-views.ts";
-import { compareTasks, taskView } from "./tasks.ts";
+import { compareTasks, taskView } from "./task-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
 import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
 import { defaultAcceptedRisk, prepareDeletionCheck } from "./volumes/deletion-guard.ts";

@@ -34,11 +34,11 @@ import type { State, World } from "../core/model/world.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
 import { certificateState } from "./certificate-views.ts";
 import { isDataUnavailable } from "./data-hint.ts";
-import { jobProgress } from "./jobs.ts";
+import { jobProgress } from "./job-progress.ts";
 import { summarizeService } from "./service-views.ts";
 import { mayFitSoon } from "./unplaced-tasks.ts";
 import type { ServiceSummary } from "./service-summary.ts";
-import { compareTasks, taskView } from "./tasks.ts";
+import { compareTasks, taskView } from "./task-views.ts";
 import { ALL_HEALTHY, describeCount } from "../core/model/routine-progress.ts";
 
 /** After this many failed attempts, a task counts as failing persistently. */

@@ -4,7 +4,7 @@ import { describeDigestChange } from "../core/commands/image-digests.ts";
 import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
-import { versionsOf } from "../core/commands/versions.ts";
+import { versionsOf } from "../core/facts/versions.ts";
 import { rollbackWarnings } from "../core/facts/rollback-warnings.ts";
 import { specOf } from "../core/facts/current-version.ts";
 import { supersedeCauseOf, isInProgress, phaseOf } from "../core/facts/rollouts.ts";

@@ -7,7 +7,7 @@ import { ifUnchanged } from "../core/commands/if-match.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
 import { servicesUsingSecret, volumesUsingSecret } from "../core/commands/secret-users.ts";
 import { putSecret, removeSecret } from "../core/commands/secrets.ts";
-import { findSecretByName } from "../core/commands/stacks/stack-secrets.ts";
+import { findSecretByName } from "../core/commands/secret-values.ts";
 import { secretsWithRetained } from "../core/facts/retained-secrets.ts";
 import { optionalField } from "../core/model/optional-field.ts";
 import { type Secret, secretValueProblem } from "../core/model/secret.ts";

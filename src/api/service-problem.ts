@@ -16,7 +16,7 @@ import { firstTaskProblem } from "./placement-problem.ts";
 import type { ServiceProblem, ServiceSummary } from "./service-summary.ts";
 import { EXIT_CORRECTION, HEALTH_CORRECTION } from "./task-problem-rules.ts";
 import { activeTaskProblem } from "./task-problem.ts";
-import { taskView } from "./tasks.ts";
+import { taskView } from "./task-views.ts";
 import { unservedRoutes } from "./unserved-routes.ts";
 import { hasFailedUpdate } from "./update-problem.ts";
 

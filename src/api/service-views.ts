@@ -2,7 +2,7 @@
 
 import { currentVersion, specOf } from "../core/facts/current-version.ts";
 import { folderNodeNamesOf } from "../core/facts/host-folders.ts";
-import { versionsOf } from "../core/commands/versions.ts";
+import { versionsOf } from "../core/facts/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
 import { isEdgeNode } from "../core/facts/sites.ts";
 import {
@@ -36,7 +36,7 @@ import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
 import { buildServiceSection } from "../core/routes/service-routes.ts";
 import { serviceProblem } from "./service-problem.ts";
 import type { ServiceSummary } from "./service-summary.ts";
-import { compareTasks, taskView } from "./tasks.ts";
+import { compareTasks, taskView } from "./task-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
 import { dataOf } from "../core/facts/task-data.ts";
 import { nodeName } from "../core/facts/nodes.ts";

@@ -40,7 +40,7 @@ import {
   summarizeService,
   tasksOf,
 } from "./service-views.ts";
-import { compareTasks, taskView } from "./tasks.ts";
+import { compareTasks, taskView } from "./task-views.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps), ...wholeSpecHandlers(deps) };

@@ -22,7 +22,7 @@ import type { Actor } from "./context.ts";
 import { withImageDigests } from "./image-digests.ts";
 import { encryptSecrets } from "./secrets.ts";
 import { serviceViews } from "./service-views.ts";
-import { compareTasks, taskView } from "./tasks.ts";
+import { compareTasks, taskView } from "./task-views.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";

@@ -9,7 +9,7 @@ import { taskUnavailableVolumeHint } from "./data-hint.ts";
 import { missingLabel } from "./placement-problem.ts";
 import type { ServiceProblem } from "./service-summary.ts";
 import { type TaskContext, mayHaveProblem, TASK_RULES, type TaskRule } from "./task-problem-rules.ts";
-import { taskView } from "./tasks.ts";
+import { taskView } from "./task-views.ts";
 import { pausedUpdateProblem, withFailedUpdateHint } from "./update-problem.ts";
 
 export function activeTaskProblem(

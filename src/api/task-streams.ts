@@ -17,7 +17,7 @@ import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge
 import { OneOffTemplates } from "./one-off-templates.ts";
 import { openOneOff } from "./one-off.ts";
 import { encryptSecrets } from "./secrets.ts";
-import { taskView } from "./tasks.ts";
+import { taskView } from "./task-views.ts";
 
 export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

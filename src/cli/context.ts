@@ -11,7 +11,7 @@ import { toSafeJson } from "./render/sanitize.ts";
 import { wrapLines } from "./render/wrap.ts";
 import type { DavitClient } from "../client/types.ts";
 import type { Restorer } from "../ports/restorer.ts";
-import type { CoordinatorHost } from "./upgrade/coordinator-host.ts";
+import type { HostCommands } from "../ports/host-shell.ts";
 
 /** The subcommands of a command, by name. */
 export type Commands = Readonly<Record<string, Command<CliContext>>>;
@@ -93,6 +93,12 @@ export interface CliContext extends CommandContext {
   /** Calls the listener on Ctrl-C instead of exiting. Returns a function that removes the listener. */
   readonly onInterrupt: (listener: () => void) => () => void;
 }
+
+export type CoordinatorHost = {
+  readonly shell: HostCommands;
+  /** The path of the coordinator's socket. Empty means one of the default paths. */
+  readonly socketPath: string;
+};
 
 /** Returns the width of the stream's terminal, or undefined for a pipe. */
 export function columnsOf(terminal: Terminal, stream: StreamName): number | undefined {

@@ -14,7 +14,7 @@ import { booleanFlag, parsedFlag, stringFlag } from "./flags.ts";
 import { waitForOperation } from "./poll.ts";
 import { singleRefArgument } from "./refs.ts";
 import { renderTable, tableWidth } from "./render/table.ts";
-import { describeRole, parseLifetimeSeconds, warnOfUnconfinedDeployer } from "./token.ts";
+import { describeRole, parseLifetimeSeconds, warnOfUnconfinedDeployer } from "./token-options.ts";
 
 const STATUS_COMMAND = "davit dashboard status";
 const ENABLE_HINT = "run davit dashboard enable HOST, with a host name that points to the nodes";

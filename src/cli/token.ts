@@ -2,16 +2,15 @@
 
 import { buildCommand } from "@stricli/core";
 import type { TokenView } from "../contract/access.ts";
-import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { parseDurationMs } from "../core/model/duration.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeTokenNames } from "./refs.ts";
 import { renderTable, tableWidth } from "./render/table.ts";
 import { formatAge, shortId } from "../client/units.ts";
+import { warnOfUnconfinedDeployer, describeRole, parseLifetimeSeconds } from "./token-options.ts";
 
 type CreateFlags = {
   readonly role?: Role;
@@ -84,30 +83,6 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
     }
   },
 });
-
-/**
- * Warns that a deployer token without `--confined` can become root on the nodes. Users expect an admin to have root
- * access, but not a deployer that is limited to one stack.
- */
-export function warnOfUnconfinedDeployer(context: CliContext, { role, confined }: TokenView): void {
-  if (role === "deployer" && confined !== true)
-    printInfo(
-      context,
-      "warning: this token can become root on the nodes, and read the secrets and data of all stacks. To prevent that, create one with --stack NAME --confined",
-    );
-}
-
-export function describeRole({ role, stack, confined }: TokenView): string {
-  return `${confined === true ? "confined " : ""}${role}${stack === undefined ? "" : ` of ${stack}`}`;
-}
-
-/** Parses a time such as "12h" or "90d" to seconds. Throws `invalid_input`. */
-export function parseLifetimeSeconds(text: string): number {
-  const ms = parseDurationMs(text);
-  if (ms === undefined || ms < 1_000)
-    throw new DavitError("invalid_input", `'${text}' is not a duration such as 12h or 90d`);
-  return Math.floor(ms / 1_000);
-}
 
 /** davit token ls */
 const tokenLs = buildCommand<{ readonly json: boolean }, [], CliContext>({

@@ -1,7 +1,6 @@
 // Lists the parts of the coordinator on which the API's backend is built.
 
 import type { Backend } from "../api/backend.ts";
-import { DavitError } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
 import type { Node } from "../core/model/records.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
@@ -78,9 +77,3 @@ export type BackendInput = ContextSources & {
   readonly ownNodeId: Backend["ownNodeId"];
   readonly storage: Backend["storageStatus"];
 };
-
-export function nodeOf({ queue }: BackendInput, id: NodeId): Node {
-  const node = queue.state.node.get(id);
-  if (node === undefined) throw new DavitError("not_found", `there is no node ${id}: it was removed`);
-  return node;
-}

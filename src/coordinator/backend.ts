@@ -14,13 +14,13 @@ import type { Node } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
 import { isOfflineEdgeNode } from "../core/facts/nodes.ts";
-import { type BackendInput, nodeOf } from "./backend-input.ts";
+import type { BackendInput } from "./backend-input.ts";
 import { commandContextFactory } from "./command-context.ts";
 import { checkLogin } from "./images/login-check-controller.ts";
 import { drainAndRemoveNode } from "./nodes/remove-node.ts";
 import { replaceHost } from "./nodes/replace-host.ts";
 import { findMissingVolumes } from "./volumes/volume-store-client.ts";
-import { verifyHostKey } from "./nodes/node-access.ts";
+import { verifyHostKey, nodeOf } from "./nodes/node-access.ts";
 import { startLineMatcher } from "./logs/line-matcher.ts";
 import { knownFilesOf } from "../core/facts/sent-files.ts";
 

@@ -30,10 +30,10 @@ import { ensureRecoveryKey } from "./keys/recovery-key.ts";
 import { finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
 import { createAgentBinaryProvider } from "./nodes/agent-binary.ts";
 import { DefaultManagerController } from "./nodes/default-manager-controller.ts";
-import { createHostOperations, openSshConnections } from "./host-operations.ts";
+import { createHostOperations } from "./host-operations.ts";
 import { NotificationController } from "./notifications/notification-controller.ts";
 import { createSender } from "./notifications/sender.ts";
-import { type UpOptions } from "./options.ts";
+import type { UpOptions } from "./options.ts";
 import { createRecovery } from "./state-backups/recovery.ts";
 import { AuditLogController } from "./audit-log-controller.ts";
 import { ProblemLogController } from "./problem-log-controller.ts";
@@ -43,11 +43,12 @@ import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
 import { THIS_MACHINE } from "./pair/hosts/machine.ts";
 import type { PairMemberServer } from "./pair/hosts/member-host.ts";
-import { type SshPairNetwork } from "./pair/hosts/network.ts";
+import type { SshPairNetwork } from "./pair/hosts/network.ts";
 import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hosts/operations.ts";
 import type { PairMember } from "./pair/member.ts";
 import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
 import { DiskReserve } from "../disk/reserve.ts";
+import { openSshConnections } from "./agent-client/ssh-connections.ts";
 
 /** Loads the state, begins a new epoch (one run of the coordinator), and creates the cluster at the first start. */
 export async function loadState(

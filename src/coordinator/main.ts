@@ -34,7 +34,7 @@ import type { Adapters } from "./command-context.ts";
 import { LazyDashboardServer } from "./dashboard/lazy-server.ts";
 import type { RecoveryKey } from "./keys/recovery-key.ts";
 import { checkDataDir, loadSecretKey } from "./keys/secret-key.ts";
-import { openSshConnections } from "./host-operations.ts";
+import { openSshConnections } from "./agent-client/ssh-connections.ts";
 import { installedCoordinatorWarning } from "./installed.ts";
 import { readUpOptions, UP_HELP, type UpOptions } from "./options.ts";
 import { readLegacyAgentState } from "./restore/legacy-agent.ts";

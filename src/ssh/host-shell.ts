@@ -53,11 +53,6 @@ function bytesOf(input: string | Uint8Array): Buffer {
   return typeof input === "string" ? Buffer.from(input) : Buffer.from(input.buffer, input.byteOffset, input.byteLength);
 }
 
-/** Returns the last non-empty line of the output, where tools usually print their error. */
-export function lastLine(output: string): string {
-  return output.trim().split("\n").at(-1)?.trim() || "there is no error message";
-}
-
 function runCommand(
   connection: Connection,
   command: string,

@@ -47,3 +47,12 @@ export const INSTALLED_SOCKET = `${INSTALLED_DATA_DIR}/davit.sock`;
 export const RELAY_COMMAND = "davit relay";
 /** The line that `davit relay` writes to standard error once it has connected to the API. */
 export const RELAY_GREETING = "davit relay: connected";
+
+/** The network interfaces that davit creates on a node. */
+export const DAVIT_INTERFACES: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
+
+/**
+ * The comment on davit's rules in ufw, and davit's service name in firewalld. Uninstalling finds the rules by this
+ * name.
+ */
+export const FIREWALL_RULE_NAME = "davit-mesh";

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { Duplex } from "node:stream";
 import type { ResolveOptions } from "./config/resolve.ts";
 import { ConnectError } from "./connect-error.ts";
-import { lastLine } from "./host-shell.ts";
+import { lastLine } from "./script.ts";
 import type { SshTarget } from "./target.ts";
 
 /** The command may wait for a password, or for a login in the browser. */

@@ -2,10 +2,10 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import type { ExecResult } from "../ports/host-shell.ts";
-import { lastLine, SshHostShell } from "./host-shell.ts";
+import { SshHostShell } from "./host-shell.ts";
 import type { Connection } from "./connection.ts";
 import type { RootAccess } from "./quote.ts";
-import { scriptArgv } from "./script.ts";
+import { scriptArgv, lastLine } from "./script.ts";
 import probeRootScript from "./scripts/probe-root.sh" with { type: "text" };
 
 export type RootAccessResult =

@@ -17,3 +17,8 @@ export function withVariables(script: string, variables: Readonly<Record<string,
 export function scriptArgv(name: string, script: string, ...args: readonly string[]): readonly string[] {
   return ["sh", "-c", script, name, ...args];
 }
+
+/** Returns the last non-empty line of the output, where tools usually print their error. */
+export function lastLine(output: string): string {
+  return output.trim().split("\n").at(-1)?.trim() || "there is no error message";
+}

@@ -4,9 +4,8 @@
 import { DavitError } from "../core/model/errors.ts";
 import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "../core/model/state-backup.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
-import { lastLine } from "./host-shell.ts";
 import { STATE_DIR } from "./paths.ts";
-import { scriptArgv, withVariables } from "./script.ts";
+import { scriptArgv, withVariables, lastLine } from "./script.ts";
 import readScript from "./scripts/read-state-backup.sh" with { type: "text" };
 import writeScript from "./scripts/write-state-backup.sh" with { type: "text" };
 

@@ -5,8 +5,13 @@ import { Readable } from "node:stream";
 import type { Cluster, ClusterFlags } from "../../src/cli/clusters/choose-cluster.ts";
 import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
 import type { DavitClient } from "../../src/client/types.ts";
-import { type CliContext, columnsOf, type StreamName, type Terminal } from "../../src/cli/context.ts";
-import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts";
+import {
+  type CliContext,
+  columnsOf,
+  type StreamName,
+  type Terminal,
+  type CoordinatorHost,
+} from "../../src/cli/context.ts";
 import type { Restorer } from "../../src/ports/restorer.ts";
 import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { runCommandLine } from "../../src/cli/run.ts";

@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, symlinkSync, truncateSync, utimesSync } from "nod
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { runBuildScript } from "../../src/cli/function/built/build.ts";
+import { runBuildScript } from "../../src/cli/function/build-script.ts";
 import { parseCommand } from "../../src/cli/function/built/command.ts";
 import { prepareFunction } from "../../src/cli/function/built/prepare.ts";
 import { loadFunction } from "../../src/cli/function/load.ts";

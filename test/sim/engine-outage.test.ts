@@ -2,7 +2,7 @@
 // read the API views and the hosts' actual containers and packet rules.
 
 import { describe, expect, test } from "vitest";
-import { taskView } from "../../src/api/tasks.ts";
+import { taskView } from "../../src/api/task-views.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
 import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { updateNode } from "../../src/core/commands/nodes.ts";

@@ -71,7 +71,7 @@ const RETIRED_DATA_WORDS =
 const READ_BY_USERS = /^(src\/|workers\/|README\.md$|docs\/(?!internals|simulation|testing)[\w-]+\.md$)/;
 /** The only source files that name the released JSON field `wayOut`. */
 const WRITES_RELEASED_JSON =
-  /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/node-views|cli\/node\/check)\.ts$/;
+  /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/node-views|cli\/node\/check-pair)\.ts$/;
 
 /** Syntax that only a shell script has. */
 const SHELL_SYNTAX =

@@ -15,7 +15,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { ContainerRequest } from "../../src/ports/container-engine.ts";
 import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
-import type { AgentIdentity, AgentPorts } from "./agent-ports.ts";
+import type { AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
 import { TaskFence, watchdogStatus } from "./fence/task-fence.ts";
 import { ConditionMonitor } from "./host/condition-monitor.ts";
@@ -49,6 +49,7 @@ import { createContainer } from "./tasks/execute.ts";
 import { PortWatcher } from "./tasks/port-watcher.ts";
 import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
+import type { AgentIdentity } from "./tasks/reconciler-ports.ts";
 
 const KEPT_IMAGES_TIMEOUT_MS = 5_000;
 /** A coordinator that restores a backup waits 5 s for this node's report, which must arrive even if Docker hangs. */

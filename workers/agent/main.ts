@@ -20,7 +20,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { NetworkController } from "../../src/ports/node-network.ts";
 import packageJson from "../../package.json" with { type: "json" };
 import { AgentCore } from "./agent-core.ts";
-import type { ConcurrencyLimits, AgentPorts } from "./agent-ports.ts";
+import type { AgentPorts } from "./agent-ports.ts";
 import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./config.ts";
 import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
@@ -97,6 +97,7 @@ import type { ProbeTarget } from "./plan/types.ts";
 import { isolatedProbes } from "./trial/isolated-probes.ts";
 import type { TrialPorts } from "./trial/start-service.ts";
 import { Trials } from "./trial/trials.ts";
+import type { ConcurrencyLimits } from "./tasks/reconciler-ports.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;

@@ -43,7 +43,7 @@ import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { answerWithin } from "../answer-within.ts";
 import { toIsoTime } from "../view-helpers.ts";
-import { volumeBackupView } from "./volume-backups.ts";
+import { volumeBackupView } from "./backup-views.ts";
 import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
 import { withSetFields } from "../../core/model/set-fields.ts";
 import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/delayed-deletions.ts";

@@ -9,8 +9,7 @@ import { variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
 import { describeCluster, findContext, isSameCluster } from "./choose-cluster.ts";
 import { DEFAULT_CONTEXT, readContexts, type SavedContext, writeContexts } from "./saved-contexts.ts";
-
-const CONTEXT_NAME = /^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$/;
+import { checkContextName, warnIfEnvOverridesContext } from "./context-names.ts";
 
 async function contextNames(this: CliContext): Promise<readonly string[]> {
   return [...new Set([DEFAULT_CONTEXT, ...readContexts(this.env).contexts.map(({ name }) => name)])];
@@ -49,13 +48,6 @@ const contextAdd = buildCommand<AddFlags, [string, string], CliContext>({
     if (saved.current !== name) printInfo(this, `choose it with davit context use ${name}, or with --context ${name}`);
   },
 });
-
-export function checkContextName(name: string): void {
-  if (!CONTEXT_NAME.test(name) || name === DEFAULT_CONTEXT)
-    throw new DavitError("invalid_input", `'${name}' is not a valid name for a context`, {
-      hint: `use up to 63 letters, digits, dots, - and _. '${DEFAULT_CONTEXT}' means the cluster of davit init, or the coordinator on this machine`,
-    });
-}
 
 function checkNewContext({ env }: CliContext, added: SavedContext): void {
   const { name, host } = added;
@@ -128,12 +120,6 @@ const contextUse = buildCommand<Record<never, never>, [string], CliContext>({
     warnIfEnvOverridesContext(this);
   },
 });
-
-export function warnIfEnvOverridesContext(context: CliContext): void {
-  const variable = ["DAVIT_HOST", "DAVIT_CONTEXT", "DAVIT_DATA_DIR"].find((name) => context.env[name]);
-  if (variable === undefined) return;
-  printInfo(context, `warning: ${variable} is set in this shell and chooses the cluster instead: unset ${variable}`);
-}
 
 const contextLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: { brief: "list the contexts; * marks the one that davit context use has chosen" },

@@ -10,7 +10,7 @@ import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "../../core/model/function
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";
-import { runBuildScript } from "./built/build.ts";
+import { runBuildScript } from "./build-script.ts";
 import type { BundleResult } from "./bundle.ts";
 import { codeOf, LocalFiles } from "./files-dev.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";

@@ -11,7 +11,7 @@ import { isFolder } from "./project.ts";
 
 /** Loads a function in the form of its deployed version. Errors in the sources are reported also without a coordinator. */
 export async function loadForDeployment(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
-  if (source.flags.build === true) await (await import("./built/build.ts")).runBuildScript(context, source.path);
+  if (source.flags.build === true) await (await import("./build-script.ts")).runBuildScript(context, source.path);
   const result = await (isFolder(source.path) ? loadFolder : loadFile)(context, source);
   const files = filesOf(result.stack);
   if (files !== undefined) printInfo(context, `files that come along: ${files}`);

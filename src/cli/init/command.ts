@@ -4,9 +4,9 @@
 import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
-import { SSH_FLAGS, VERBOSE_FLAG } from "../node/add.ts";
+import { SSH_FLAGS, VERBOSE_FLAG } from "../node/ssh-flags.ts";
 import { variadicRefArgument } from "../refs.ts";
-import { CLUSTER_OPTION_FLAGS } from "../system/install.ts";
+import { CLUSTER_OPTION_FLAGS } from "../system/up-flags.ts";
 import type { InitFlags } from "./run.ts";
 
 export const init = buildCommand<InitFlags, string[], CliContext>({

@@ -6,21 +6,15 @@ import { DavitError } from "../../core/model/errors.ts";
 import { describeRecoveryKey } from "../../core/model/state-backup.ts";
 import { resolveOptionsOf, type SshFiles } from "../../ssh/config/resolve.ts";
 import { ClusterSelection } from "../clusters/cluster-selection.ts";
-import { checkContextName, warnIfEnvOverridesContext } from "../clusters/commands.ts";
+import { checkContextName, warnIfEnvOverridesContext } from "../clusters/context-names.ts";
 import { DEFAULT_CONTEXT, readContexts } from "../clusters/saved-contexts.ts";
 import { addressesOf, connectTo } from "../connect.ts";
 import { askConfirmation, type CliContext, printInfo, printResult } from "../context.ts";
-import { detailsOf, readSudoPassword, type SshFlags } from "../node/add.ts";
+import { detailsOf } from "../node/join-hosts.ts";
 import { JoinProgressPrinter } from "../node/join-progress.ts";
 import { JoinPrompts } from "../node/join-prompts.ts";
 import { isDetached } from "../poll.ts";
-import {
-  checkIsBuiltBinary,
-  checkUpFlags,
-  mergeFlags,
-  CLUSTER_OPTION_FLAGS,
-  type InstallFlags,
-} from "../system/install.ts";
+import { checkIsBuiltBinary } from "../system/install-binary.ts";
 import type { UpFlags } from "../system/unit.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import { inspectHost, type OpenHost } from "./inspect.ts";
@@ -43,6 +37,8 @@ import { udpPortOf } from "../../ssh/bootstrap/network-plan.ts";
 import { sanitize } from "../render/sanitize.ts";
 import { ingressChoiceOf } from "../../core/model/ingress-label.ts";
 import { tableWidth } from "../render/table.ts";
+import { checkUpFlags, mergeFlags, CLUSTER_OPTION_FLAGS, type InstallFlags } from "../system/up-flags.ts";
+import { readSudoPassword, type SshFlags } from "../node/ssh-flags.ts";
 
 export type InitFlags = SshFlags &
   Pick<InstallFlags, keyof typeof CLUSTER_OPTION_FLAGS> & {

@@ -11,18 +11,19 @@ import { compressBinary, type CompressibleBinary, hashOfFile } from "../../ssh/b
 import { createStepRunner } from "../../ssh/bootstrap/steps.ts";
 import { AGENT_BINARY } from "../../ssh/paths.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { detailsOf, describeJoinedNodes, joinHosts, type SshFlags } from "../node/add.ts";
-import { checkPair, findingOf } from "../node/check.ts";
+import { detailsOf, describeJoinedNodes, joinHosts } from "../node/join-hosts.ts";
+import { checkPair, findingOf } from "../node/check-pair.ts";
 import { JoinProgressPrinter } from "../node/join-progress.ts";
 import { hasAddress } from "../node/replace.ts";
 import { isDetached, poll, waitForOperation } from "../poll.ts";
 import { installStandby, renderStandby, waitUntilSettled } from "../standby/settle.ts";
 import { flagsToArgs, type UpFlags } from "../system/unit.ts";
-import { uploadOtherArchitectures } from "../system/upgrade.ts";
+import { uploadOtherArchitectures } from "../upgrade/other-architectures.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import { inspectCoordinator } from "../upgrade/coordinator-host.ts";
 import type { OpenHost } from "./inspect.ts";
 import { nodeNameOf, nodeOf, type Plan } from "./plan.ts";
+import type { SshFlags } from "../node/ssh-flags.ts";
 
 /** Enough for an installation on a slow host, that of Docker included. */
 const INSTALL_TIMEOUT_MS = 600_000;

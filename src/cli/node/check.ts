@@ -3,12 +3,13 @@
 
 import { buildCommand } from "@stricli/core";
 import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
-import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { booleanFlag } from "../flags.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
+import { checkPair, findingOf } from "./check-pair.ts";
 
 type Flags = { readonly all: boolean; readonly throughput: boolean; readonly json: boolean };
 type Pair = readonly [from: NodeView, to: NodeView];
@@ -103,38 +104,6 @@ export function selectPairs(
   return selectedPairs;
 }
 
-/**
- * Checks one pair of nodes. An unreachable node is reported as a failed check, so that the other pairs are still
- * tested. `wayOut` is the API's field name for the hint.
- */
-export async function checkPair(
-  from: NodeView,
-  to: NodeView,
-  requestCheck: () => Promise<PeerCheckView>,
-): Promise<PeerCheckView> {
-  try {
-    return await requestCheck();
-  } catch (error) {
-    if (!(error instanceof DavitError) || !["unavailable", "timeout", "not_yet", "not_found"].includes(error.code))
-      throw error;
-    return {
-      from: from.name,
-      to: to.name,
-      endpoint: to.meshEndpoint,
-      verdict: "bad",
-      problem: `${from.name} could not be asked: ${error.message}`,
-      wayOut: error.hint ?? `see davit node ls, and \`journalctl -u davit-agent\` on ${from.name}`,
-      loss: 1,
-      mtu: 0,
-      carriesFullPackets: false,
-    };
-  }
-}
-
-export function findingOf({ problem, wayOut: hint }: PeerCheckView): ErrorDetail {
-  return { message: problem, hint };
-}
-
 export function renderChecks(checks: readonly PeerCheckView[], colorize: Colorize = noColor, width?: number): string {
   const rows = checks.map((result) => [
     result.from,
@@ -147,6 +116,6 @@ export function renderChecks(checks: readonly PeerCheckView[], colorize: Coloriz
   ]);
   const table = renderTable(["FROM", "TO", "VERDICT", "ROUND TRIP", "LOSS", "MTU", "THROUGHPUT"], rows, width);
   const failedChecks = checks.filter(({ problem }) => problem !== "");
-  const explanations = failedChecks.map(({ problem, wayOut: hint }) => `${problem}\n  hint: ${hint}`);
+  const explanations = failedChecks.map(findingOf).map(({ message, hint }) => `${message}\n  hint: ${hint}`);
   return [table, ...explanations].join("\n");
 }

@@ -11,7 +11,7 @@ import { parseDuration } from "../durations.ts";
 import { booleanFlag, parsedFlag } from "../flags.ts";
 import { waitForOperation } from "../poll.ts";
 import { NODE_REF } from "../refs.ts";
-import { waitForTransfer } from "../volume/data.ts";
+import { waitForTransfer } from "../volume/wait-for-transfer.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
 import {
   findBoundVolumes,

@@ -9,7 +9,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { functionStackName, isServerlessFunction } from "../../core/model/function.ts";
 import type { CliContext } from "../context.ts";
 import { singleRefArgument } from "../refs.ts";
-import { rollBackService } from "../service/commands.ts";
+import { rollBackService } from "../service/roll-back-service.ts";
 import { ROLLBACK_FLAGS, type RollbackFlags, rollBackStack } from "../stack/commands.ts";
 import { identifyProject } from "./identity.ts";
 import { confirmFolderStack, findRecordedProject } from "./other-project.ts";

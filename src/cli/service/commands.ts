@@ -7,7 +7,6 @@ import { retainedDataNote } from "../../core/commands/volumes/per-replica-volume
 import { sharedVolumeWarning } from "../../core/commands/volumes/shared-volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { optionalField } from "../../core/model/optional-field.ts";
-import { isJobMode } from "../../core/model/service-spec.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -37,6 +36,7 @@ import {
 } from "../wait.ts";
 import { serviceLogs } from "./logs.ts";
 import { serviceExec } from "./exec.ts";
+import { type RollbackFlags, rollBackService } from "./roll-back-service.ts";
 
 type LsFlags = { readonly stack?: string; readonly json: boolean };
 
@@ -244,8 +244,6 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   },
 });
 
-type RollbackFlags = WaitFlags & { readonly to?: number };
-
 /** davit service rollback [--to N] */
 const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
   docs: { brief: "return to the previous version, or to an earlier one" },
@@ -260,23 +258,6 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
     await rollBackService(this, flags, ref);
   },
 });
-
-export async function rollBackService(context: CliContext, flags: RollbackFlags, ref: string): Promise<void> {
-  const client = await context.client();
-  printTargetCluster(context);
-  const service = await client("POST /v1/services/{ref}/rollback", {
-    ref,
-    body: optionalField("to", flags.to),
-  });
-  printResult(context, `${service.name} returns to version ${service.version}`);
-  for (const warning of service.warnings ?? []) printInfo(context, `warning: ${warning}`);
-  if (isJobMode(service.mode) && service.stack !== undefined)
-    printInfo(
-      context,
-      `warning: services that wait for this job keep their new version; davit stack rollback ${service.stack} rolls them back too`,
-    );
-  await waitUnlessDetached(context, [withExpectedVersion(service)], flags);
-}
 
 function parseVersion(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a version`);

@@ -10,7 +10,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
 import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
-import { restoreData } from "../system/restore.ts";
+import { restoreData } from "../system/restore-data.ts";
 import { findSystemdService, isServiceActive, startService, systemctl, waitUntilReady } from "../system/service.ts";
 import { UNIT_NAME } from "../system/unit.ts";
 

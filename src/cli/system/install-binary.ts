@@ -77,3 +77,10 @@ export function removeInstalledBinaries(context: CliContext, unitText: string): 
   for (const name of names) rmSync(join(dirname(path), name));
   printResult(context, `removed ${path}: the Debian package provides /usr/bin/davit`);
 }
+
+export function checkIsBuiltBinary(command: string): void {
+  if (!import.meta.url.startsWith("file:///$bunfs/"))
+    throw new DavitError("not_supported", "cannot install davit: this is not a built binary", {
+      hint: `build it (npm run build), then run dist/davit-linux-… ${command}`,
+    });
+}

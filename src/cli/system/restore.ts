@@ -7,12 +7,11 @@ import { basename, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import { parseStateBackupName } from "../../core/model/state-backup.ts";
-import type { RestorePreview, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
+import type { UnpackedBackup } from "../../ports/restorer.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
 import { throwIfOtherMemberRuns } from "../standby/other-member.ts";
 import { connectTo, withSshHint } from "../connect.ts";
-import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
-import { renderTable, tableWidth } from "../render/table.ts";
+import { type CliContext, printInfo, printResult } from "../context.ts";
 import { unpackBackup } from "./backup-file.ts";
 import {
   findSystemdService,
@@ -26,6 +25,7 @@ import {
 } from "./service.ts";
 import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "./unit.ts";
 import { parseBytes } from "../../compose/spec/values.ts";
+import { restoreData } from "./restore-data.ts";
 
 type Flags = {
   readonly from?: string;
@@ -130,29 +130,6 @@ async function dismissWarnings(context: CliContext, { from, dataDir, force }: Fl
   printResult(context, "dismissed the warnings of the last restore");
 }
 
-/** Shows a preview, asks for confirmation and restores the data. Returns false if the user declines. */
-export async function restoreData(
-  context: CliContext,
-  request: RestoreRequest,
-  skipConfirmation: boolean,
-): Promise<boolean> {
-  const preparedRestore = await (await context.restorer()).prepare(request);
-  try {
-    printResult(context, renderPreview(preparedRestore.preview, request.backup, tableWidth(context)));
-    if (!skipConfirmation && !(await confirmRestore(context))) {
-      await preparedRestore.discard();
-      printInfo(context, "nothing was changed");
-      return false;
-    }
-  } catch (error) {
-    await preparedRestore.discard();
-    throw error;
-  }
-  const oldDataPath = await preparedRestore.finish();
-  if (oldDataPath !== undefined) printInfo(context, `the data that was there before is in ${oldDataPath}`);
-  return true;
-}
-
 /**
  * Returns an error handler that treats the given codes as success. An earlier restore may have been interrupted after
  * it wrote the data, but before it started the service.
@@ -163,36 +140,6 @@ function treatErrorsAsSuccess(context: CliContext, codes: readonly ErrorCode[]):
     printInfo(context, error.message);
     return true;
   };
-}
-
-async function confirmRestore(context: CliContext): Promise<boolean> {
-  return await askConfirmation(context, "Use this state?", "run the command again with --yes");
-}
-
-function renderPreview(
-  { clusterId, revision, nodes, notes }: RestorePreview,
-  backup: UnpackedBackup | undefined,
-  width: number | undefined,
-): string {
-  const source = backup === undefined ? "present state" : `state of ${backup.manifest.createdAt}`;
-  const rows = nodes.map(({ name, host, taskCount, problem }) => [
-    name,
-    host,
-    taskCount === undefined ? `no answer: ${problem}` : taskCount === 1 ? "1 task" : `${taskCount} tasks`,
-  ]);
-  const nodesWithNewerBackup = nodes
-    .filter(({ newerBackupName: newerBackup }) => newerBackup !== undefined)
-    .map(({ name }) => name);
-  return [
-    `${source}, revision ${revision}, cluster ${clusterId}`,
-    ...(rows.length === 0 ? ["it has no nodes"] : [renderTable(["NODE", "ADDRESS", "RUNS"], rows, width)]),
-    ...notes,
-    ...(nodesWithNewerBackup.length === 0
-      ? []
-      : [
-          `newer copies of the state are on ${nodesWithNewerBackup.join(", ")}. To use one, run davit restore --from user@node`,
-        ]),
-  ].join("\n");
 }
 
 /** A file with the name of a state backup was copied from a node, so it is encrypted. */

@@ -9,7 +9,14 @@ import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import { type CliContext, askConfirmation, printTargetCluster, printInfo, printResult } from "../context.ts";
+import {
+  type CliContext,
+  askConfirmation,
+  printTargetCluster,
+  printInfo,
+  printResult,
+  type CoordinatorHost,
+} from "../context.ts";
 import { booleanFlag, repeatableFlag, stringFlag } from "../flags.ts";
 import { isDetached, poll } from "../poll.ts";
 import {
@@ -18,10 +25,9 @@ import {
   checkVolumesStaySafe,
   throwIfStandbyExists,
 } from "../upgrade/back-checks.ts";
-import { findBinary } from "../upgrade/binaries.ts";
+import { findBinary, type TargetBinary } from "../upgrade/binaries.ts";
 import {
   type CoordinatorInstallation,
-  type CoordinatorHost,
   readSupportedFormats,
   readVersion,
   inspectCoordinator,
@@ -39,10 +45,10 @@ import {
   planCoordinator,
   planNodes,
   throwIfProblems,
-  type TargetBinary,
 } from "../upgrade/plan.ts";
 import { renderPlan } from "../upgrade/render-plan.ts";
 import { tableWidth } from "../render/table.ts";
+import { uploadOtherArchitectures } from "../upgrade/other-architectures.ts";
 
 /** How long to wait for the coordinator to respond after its restart. */
 const COORDINATOR_TIMEOUT_MS = 15_000;
@@ -174,25 +180,6 @@ async function upgradeCoordinator(
   if (step === "none") return printInfo(context, "coordinator  nothing to do: it has this version");
   printInfo(context, "coordinator  restart: containers and nodes keep running …");
   await restartCoordinator(shell, installation);
-}
-
-/** Uploads the binaries for nodes with other CPU architectures, next to the coordinator's binary. */
-export async function uploadOtherArchitectures(
-  { shell }: CoordinatorHost,
-  { binaryPath, debianPackage: packageName }: CoordinatorInstallation,
-  targets: ReadonlyMap<Architecture | undefined, Omit<TargetBinary, "bytes">>,
-  coordinatorArch: Architecture | undefined,
-): Promise<void> {
-  // If davit was installed from a Debian package, that package already contains these binaries.
-  if (binaryPath === "" || packageName !== "") return;
-  for (const [architecture, { path, sha256 }] of targets) {
-    if (architecture === coordinatorArch || architecture === undefined) continue;
-    const remotePath = `${binaryPath.slice(0, binaryPath.lastIndexOf("/"))}/davit-linux-${architecture}`;
-    const { stdout } = await shell.exec(["sha256sum", remotePath], { root: true });
-    if (stdout.startsWith(sha256)) continue;
-    const { compressBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
-    await uploadBinary(shell, remotePath, await compressBinary(path), { shouldTestRun: false });
-  }
 }
 
 async function downgradeCluster(

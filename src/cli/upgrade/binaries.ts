@@ -6,6 +6,9 @@ import { dirname, join, resolve } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
 
+/** A binary to install. */
+export type TargetBinary = { readonly path: string; readonly sha256: string; readonly bytes: number };
+
 /** Returns the path of the Linux binary for an architecture, if there is one. `binaryFlag` is the value of --binary. */
 export function findBinary(
   architecture: Architecture,

@@ -11,14 +11,9 @@ import writeFilesScript from "../../ssh/scripts/write-files.sh" with { type: "te
 import downgradeScript from "./scripts/downgrade-coordinator.sh" with { type: "text" };
 import inspectScript from "./scripts/inspect-coordinator.sh" with { type: "text" };
 import { LOCAL_SHELL } from "../../ssh/local-shell.ts";
+import type { CoordinatorHost } from "../context.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
-
-export type CoordinatorHost = {
-  readonly shell: HostCommands;
-  /** The path of the coordinator's socket. Empty means one of the default paths. */
-  readonly socketPath: string;
-};
 
 /**
  * Opens a root shell on the first of these machines that allows it. Returns undefined if every address leads only to

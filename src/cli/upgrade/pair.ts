@@ -16,7 +16,8 @@ import { notCompleteError, progressPrinter, waitForPair } from "../standby/wait.
 import type { CoordinatorInstallation } from "./coordinator-host.ts";
 import type { NodeUpgrader } from "./nodes.ts";
 import { canSwitch, findOtherMemberProblem, needsSwitch, type Pair, planPair } from "./pair-plan.ts";
-import { type CoordinatorStep, type TargetBinary, throwIfProblems } from "./plan.ts";
+import { type CoordinatorStep, throwIfProblems } from "./plan.ts";
+import type { TargetBinary } from "./binaries.ts";
 
 /** How long the check waits for members that have just restarted, for example after `apt` or an interrupted upgrade. */
 const PAIRING_TIMEOUT_MS = 20_000;

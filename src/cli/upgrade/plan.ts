@@ -5,12 +5,10 @@ import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 import { supports } from "../../core/model/features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import type { CoordinatorInstallation, FormatVersions } from "./coordinator-host.ts";
+import type { TargetBinary } from "./binaries.ts";
 
 /** Free disk space that must remain after the binary is copied. */
 const RESERVED_DISK_BYTES = 64 * 1024 * 1024;
-
-/** A binary to install. */
-export type TargetBinary = { readonly path: string; readonly sha256: string; readonly bytes: number };
 
 /**
  * The action for the coordinator. `restart` means that the new binary is already installed, but the old binary is still

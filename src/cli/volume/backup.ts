@@ -23,7 +23,7 @@ import { completeNodeNames, VOLUME_REF } from "../refs.ts";
 import { renderTable, tableWidth, truncate } from "../render/table.ts";
 import { formatBytes } from "../../core/model/format-bytes.ts";
 import { formatAge } from "../../client/units.ts";
-import { printTransferOutcome } from "./data.ts";
+import { printTransferOutcome } from "./wait-for-transfer.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 
 /** The maximum width of a failure message in a table. */

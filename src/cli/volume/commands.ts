@@ -20,7 +20,7 @@ import { VOLUME_REF, VOLUME_REFS } from "../refs.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
 import { formatAge } from "../../client/units.ts";
 import { renderBackup, volumeBackup, volumeSnapshots } from "./backup.ts";
-import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
+import { volumeExport, volumeImport, volumeMove } from "./data.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
 import { volumeRestore } from "./restore.ts";
 import { volumeUse } from "./use.ts";
@@ -29,6 +29,7 @@ import { warnIfLeavingHostData, warnOfUnmetConstraints } from "./node-change-war
 import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
 import { renderDeletions, waitForDeletions } from "./pending-deletions.ts";
 import { volumePrune } from "./prune.ts";
+import { waitForTransfer } from "./wait-for-transfer.ts";
 
 /** davit volume ls */
 const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({

@@ -22,9 +22,10 @@ import {
   sourceOf,
   waitForRun,
 } from "./backup.ts";
-import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForData, waitForServicesOf } from "./data.ts";
+import { DELETE_PREVIOUS_FLAG } from "./data.ts";
 import { warnIfLeavingHostData, warnIfTargetHasBackups, warnOfUnmetConstraints } from "./node-change-warnings.ts";
 import { type BackupChoice, checkBackup } from "./restore-checks.ts";
+import { printTransferOutcome, waitForData, waitForServicesOf } from "./wait-for-transfer.ts";
 
 type RestoreFlags = BackupWaitFlags &
   SourceFlags & {

@@ -20,7 +20,7 @@ import { nodeWithoutCoordinator, useLocalVolume } from "../node/local-node.ts";
 import { VOLUME_REF } from "../refs.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 import { renderLastUse, withNotes } from "./copy-labels.ts";
-import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
+import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./wait-for-transfer.ts";
 import { warnIfLeavingHostData } from "./node-change-warnings.ts";
 import { hasDataGuards } from "./read-risks.ts";
 

@@ -38,6 +38,9 @@ type RowOptions = FieldMappings & { readonly merge?: MergeRule };
 export type KeyRow = KeySupport & RowOptions;
 export type KeyTable = RowsByPath<KeyRow>;
 
+/** The path of `x-davit` in the table of Compose keys. The star stands for any service name. */
+export const X_DAVIT_PATH = "services.*.x-davit";
+
 /** Builds a row of the key table. */
 export function keyRow(support: SupportLevel, note = "", options: RowOptions = {}): KeyRow {
   return { support, note, ...options };

@@ -7,7 +7,7 @@ import type { BackupSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";
-import { readSchedule } from "./job.ts";
+import { readSchedule } from "../spec/schedule.ts";
 
 const BACKUP_KEY_PATH = "volumes.*.x-davit.backup";
 

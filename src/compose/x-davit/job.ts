@@ -1,15 +1,12 @@
 // Reads `x-davit.schedule`, `x-davit.after` and `x-davit.job`, which define when and how a job runs. A service is a job
 // if it has one of these keys, or if `deploy.mode` is replicated-job or global-job.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { type JobSchedule, type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "../../core/model/job.ts";
+import { type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "../../core/model/job.ts";
 import type { RestartPolicy, ServiceMode } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
+import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";
-
-/** The path of `x-davit` in the table of Compose keys. The star stands for any service name. */
-const X_DAVIT_PATH = "services.*.x-davit";
+import { readSchedule } from "../spec/schedule.ts";
 
 export const JOB_KEYS: KeyTable = {
   [`${X_DAVIT_PATH}.schedule`]: keyRow(
@@ -44,7 +41,6 @@ export const DEFAULT_JOB: JobSpec = {
   timeoutMs: 0,
   keptRuns: 10,
 };
-const DEFAULT_TIMEZONE = "UTC";
 /** The default restart policy of jobs. A task that still fails after five restarts is unlikely to succeed. */
 export const DEFAULT_JOB_RESTART_POLICY: RestartPolicy = {
   condition: "on-failure",
@@ -57,6 +53,13 @@ export type JobKeys = {
   readonly schedule: ComposeNode | undefined;
   readonly after: ComposeNode | undefined;
   readonly job: MapNode | undefined;
+};
+
+export type JobContext = {
+  readonly reader: ComposeReader;
+  readonly nextRunTime: NextRunTime;
+  /** Returns the full name of a service in the same Compose file. Other names are returned unchanged. */
+  readonly fullServiceNameOf: (key: string) => string;
 };
 
 /** Extracts the x-davit keys that make a service a job. */
@@ -84,13 +87,6 @@ export function readJobMode(
   return { kind: "replicated-job", completions, concurrency: Math.min(replicas ?? 1, completions) };
 }
 
-export type JobContext = {
-  readonly reader: ComposeReader;
-  readonly nextRunTime: NextRunTime;
-  /** Returns the full name of a service in the same Compose file. Other names are returned unchanged. */
-  readonly fullServiceNameOf: (key: string) => string;
-};
-
 /** Reads the triggers of a job and the options of its runs. */
 export function readJob(context: JobContext, keys: JobKeys, path: string): JobSpec {
   const { reader, fullServiceNameOf } = context;
@@ -116,37 +112,4 @@ export function readJob(context: JobContext, keys: JobKeys, path: string): JobSp
     keptRuns: reader.number(get(job, "history"), `${keyPath}.job.history`, HISTORY_RANGE) ?? DEFAULT_JOB.keptRuns,
     ...(schedule === undefined ? {} : { schedule }),
   };
-}
-
-/** Reads a cron expression such as "0 3 * * *", or a mapping {cron, timezone}. */
-export function readSchedule(
-  context: Pick<JobContext, "reader" | "nextRunTime">,
-  node: ComposeNode,
-  path: string,
-  pattern = `${X_DAVIT_PATH}.schedule`,
-): JobSchedule | undefined {
-  const { reader } = context;
-  const map = node.kind === "map" ? reader.section(node, path, pattern) : undefined;
-  const cronNode = map === undefined ? node : get(map, "cron");
-  if (cronNode === undefined) return reader.reportProblem(node.at, path, 'lacks cron, such as "0 3 * * *"');
-  const cron = reader.text(cronNode, map === undefined ? path : `${path}.cron`)?.trim();
-  const timezone = reader.text(get(map, "timezone"), `${path}.timezone`) ?? DEFAULT_TIMEZONE;
-  if (cron === undefined) return undefined;
-  checkScheduleFires(context, cronNode.at, path, { cron, timezone });
-  return { cron, timezone };
-}
-
-function checkScheduleFires(
-  { reader, nextRunTime }: Pick<JobContext, "reader" | "nextRunTime">,
-  at: SourceLocation,
-  path: string,
-  schedule: JobSchedule,
-): void {
-  try {
-    if (nextRunTime(schedule, 0) === undefined)
-      reader.reportProblem(at, path, `'${schedule.cron}' never fires: there is no such date`);
-  } catch (error) {
-    if (!(error instanceof DavitError)) throw error;
-    reader.reportProblem(at, path, `${error.message}${error.hint === undefined ? "" : `; ${error.hint}`}`);
-  }
 }

@@ -13,7 +13,7 @@ import {
   type PlacementStrategy,
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../keys/row.ts";
 import { readDurationMs, readTextList } from "../spec/fields.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
@@ -24,8 +24,6 @@ import { JOB_KEYS } from "./job.ts";
 import { POLICY_KEYS } from "./policy.ts";
 import { SCALE_KEYS } from "./scale.ts";
 import { UPDATE_KEYS, UPDATE_STRATEGIES } from "./update.ts";
-
-const X_DAVIT_PATH = "services.*.x-davit";
 
 export const X_DAVIT_KEYS: KeyTable = {
   ...HEALTH_KEYS,

@@ -3,13 +3,10 @@
 // not change the hash of the service's specification.
 
 import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "../../core/model/update-policy.ts";
-import { type KeyTable, keyRow } from "../keys/row.ts";
+import { type KeyTable, keyRow, X_DAVIT_PATH } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import { parseDuration } from "../spec/values.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-
-/** The path of `x-davit` in the table of Compose keys. The star stands for any service name. */
-const X_DAVIT_PATH = "services.*.x-davit";
 
 export const UPDATE_KEYS: KeyTable = {
   [`${X_DAVIT_PATH}.update`]: keyRow("davit", "options that deploy.update_config does not have"),

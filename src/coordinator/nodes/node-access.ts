@@ -7,6 +7,7 @@ import type { State } from "../../core/model/world.ts";
 import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import type { NodeLinks } from "../../ssh/node-links.ts";
 import { formatTarget } from "../../ssh/target.ts";
+import type { NodeId } from "../../core/model/ids.ts";
 
 export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "revokeKeyOnJumpHost">;
 
@@ -66,4 +67,10 @@ async function removeKey(links: AccessLinks, jumpHosts: Node["jump"]): Promise<s
   } catch (error) {
     return reasonOf(error);
   }
+}
+
+export function nodeOf({ queue }: { readonly queue: { readonly state: State } }, id: NodeId): Node {
+  const node = queue.state.node.get(id);
+  if (node === undefined) throw new DavitError("not_found", `there is no node ${id}: it was removed`);
+  return node;
 }

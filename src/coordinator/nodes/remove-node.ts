@@ -1,6 +1,6 @@
 // Removes a node: waits until its tasks have left, uninstalls davit from its host, and deletes its record.
 
-import type { NodeRemovalOptions } from "../../api/backend.ts";
+import type { Backend, NodeRemovalOptions } from "../../api/backend.ts";
 import type { JoinProgress } from "../../contract/nodes.ts";
 import { checkNodeRemoval } from "../../core/commands/checks/check-node-removal.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
@@ -17,8 +17,12 @@ import type { Node, Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { REMOVAL_SCRIPT_FILE } from "../../ssh/bootstrap/removal.ts";
 import { uninstallFromHost } from "../../ssh/bootstrap/remove-host.ts";
-import { type BackendInput, nodeOf } from "../backend-input.ts";
-import { removeKeyFromUnusedJumpHosts } from "./node-access.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import type { CommitQueue } from "../commit-queue.ts";
+import type { Coordinator } from "../coordinator.ts";
+import type { NodeJoiner } from "./join.ts";
+import { type AccessLinks, removeKeyFromUnusedJumpHosts, nodeOf } from "./node-access.ts";
 
 /** Timeout for a drain without progress. The removal of a node fails if none of its tasks stops within this time. */
 const DRAIN_TIMEOUT_MS = 120_000;
@@ -28,13 +32,23 @@ const DRAIN_POLL_INTERVAL_MS = 100;
 /** An edge node still counts as ready for a while after its link has failed. */
 const EDGE_DRAIN_REMARK = ` (if its link is down, this fails after ${DRAIN_TIMEOUT_MS / 60_000} minutes; --force does not wait)`;
 
+type RemovalInput = {
+  readonly clock: Clock;
+  readonly queue: CommitQueue;
+  readonly coordinator: Pick<Coordinator, "worldOf">;
+  readonly joins: Pick<NodeJoiner, "joiningHosts">;
+  readonly links: AccessLinks;
+  readonly shell: (node: Node) => Promise<HostCommands>;
+  readonly standby: Backend["standby"];
+};
+
 /**
  * Drains the node and cleans its host before deleting the node record, so that the command can be repeated after a
  * failure. With `--force`, does not wait for the drain, and deletes the record even if the host cannot be cleaned. The
  * host is then cleaned when it is reachable again.
  */
 export async function drainAndRemoveNode(
-  input: BackendInput,
+  input: RemovalInput,
   context: () => CommandContext,
   id: NodeId,
   options: NodeRemovalOptions,
@@ -82,7 +96,7 @@ function reportUncleanedHost(state: State, node: Node, advice: string, report: (
 
 /** Uninstalls davit from the node's host. Does nothing if a newer node has joined at the same address. */
 async function cleanHost(
-  input: BackendInput,
+  input: RemovalInput,
   node: Node,
   deletesVolumes: boolean,
   report: (progress: JoinProgress) => void,
@@ -132,7 +146,7 @@ function assertEngineUp({ state, presence }: World, { id, name }: Node): void {
 }
 
 async function waitForDrain(
-  { queue, clock, coordinator }: BackendInput,
+  { queue, clock, coordinator }: RemovalInput,
   node: Node,
   report: (progress: JoinProgress) => void,
 ): Promise<void> {

@@ -10,7 +10,7 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { openNodeAsRoot } from "../../ssh/bootstrap/update-agent.ts";
 import { resolveTarget } from "../../ssh/config/resolve.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
-import type { SshConnections } from "../host-operations.ts";
+import type { SshConnections } from "../agent-client/ssh-connections.ts";
 
 /**
  * Reads the agent's state files over SSH. The file `work.json` holds the node's assignments (the tasks that it must

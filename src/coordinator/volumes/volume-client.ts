@@ -10,7 +10,7 @@ import { continuedOldCopies, listVolumes, volumeSizes } from "../../ssh/volumes/
 import type { HostStream } from "../agent-client/host-stream.ts";
 import { runToCompletion } from "../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
-import type { NodePipe } from "./legacy/node-pipes.ts";
+import type { NodePipe } from "./legacy-pipe.ts";
 import { type ListedFile, MAX_LISTING_BYTES } from "../../core/volumes/folder-changes.ts";
 
 export type VolumeClient = {

@@ -1,19 +1,16 @@
-// Defines the commands for certificates and for a service's maintenance page. Certificates arrive already validated and
-// encrypted, so their plain text never appears in the state, an event or the audit log. Pure.
+// Defines the commands for certificates. Certificates arrive already validated and encrypted, so their plain text never
+// appears in the state, an event or the audit log. Pure.
 
 import { type Certificate, listedCertificates } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
 import { certificateName, coversHost, hostNameError } from "../model/ingress.ts";
 import { allRoutes } from "../facts/ingress.ts";
 import { closestMatch, didYouMean } from "../model/closest-match.ts";
-import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
-import { type State, versionKey } from "../model/world.ts";
-import { type Command, eventOf, standardEvent, unchanged } from "./command.ts";
-import { ChangeSet, checkRecordVersion, type Unindexed } from "./change-set.ts";
+import type { State } from "../model/world.ts";
+import { type Command, eventOf, standardEvent } from "./command.ts";
+import { ChangeSet } from "./change-set.ts";
 import { type ValidationError, validationError } from "./checks/validation-error.ts";
-import { resolveService } from "./resolve.ts";
-import { replaceService, type ServiceRef } from "./services.ts";
 
 const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
@@ -93,27 +90,6 @@ export function renewCertificate(name: string): Command<Certificate> {
     const message = `certificate ${name}: renewal requested`;
     changeSet.addEvent(eventOf("certificate.asked", { id: name, name }, message));
     return changeSet.finish(next);
-  };
-}
-
-/** Turns the maintenance page of a service on or off. */
-export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): Command<Service> {
-  return (state, { nowMs }) => {
-    const service = resolveService(state, input.ref);
-    checkRecordVersion(`${service.name} (maintenance)`, service, input.ifMatch);
-    if ((service.maintenance === true) === input.isOn) return unchanged(service);
-    const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
-    if (input.isOn && (spec?.ingress ?? []).length === 0)
-      throw new DavitError("conflict", `cannot show a maintenance page for ${service.name}: it has no ingress route`, {
-        hint: "add x-davit.ingress to the service, or scale it to 0",
-      });
-    const { maintenance: _maintenance, ...rest } = service;
-    const next: Unindexed<"service"> = {
-      ...rest,
-      updatedAtMs: nowMs,
-      ...(input.isOn ? { maintenance: true as const } : {}),
-    };
-    return replaceService(service, next, "service.maintenance", input.isOn ? "on" : "off");
   };
 }
 

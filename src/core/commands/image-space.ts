@@ -10,7 +10,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type Command, eventOf } from "./command.ts";
 import { imageReferencesToKeep, imageUses, retentionMsOf, wasDeployedSincePush } from "./images.ts";
-import { rollbackTarget, versionsOf } from "./versions.ts";
+import { rollbackTarget, versionsOf } from "../facts/versions.ts";
 
 /** Returns the versions that run or can start at any time, as those of stopped services and of jobs can. */
 function essentialVersions(state: State): ReadonlySet<ServiceVersion> {

@@ -4,7 +4,7 @@ import { specOf } from "../facts/current-version.ts";
 import type { Service, Volume } from "../model/records.ts";
 import { type Secret, secretUses } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
-import { versionsOf } from "./versions.ts";
+import { versionsOf } from "../facts/versions.ts";
 
 /** Returns the services whose current version uses the secret. */
 export function servicesUsingSecret(state: State, name: string): readonly Service[] {

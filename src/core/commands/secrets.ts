@@ -23,7 +23,7 @@ import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { withMissingItemsResolved } from "./restore.ts";
 import { hasBackupsEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
-import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
+import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./secret-values.ts";
 import { updateServices } from "./update-services.ts";
 
 /**

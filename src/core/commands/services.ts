@@ -32,10 +32,11 @@ import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
-import { addVersion, rejectedAfterRollback, rollbackTarget, versionBeforeDeployment, versionsOf } from "./versions.ts";
+import { addVersion, rejectedAfterRollback, versionBeforeDeployment } from "./versions.ts";
 import { isProgram } from "../model/program.ts";
 import { needsRestartForFiles } from "./volumes/volume-edits.ts";
 import { automaticAfter } from "../model/update-policy.ts";
+import { rollbackTarget, versionsOf } from "../facts/versions.ts";
 
 /**
  * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to

@@ -1,8 +1,8 @@
-// Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
+// Manages the version history of a service: adds the next version, and deletes old ones. Pure.
 
 import { currentVersion } from "../facts/current-version.ts";
 import { findRolledBackVersion } from "../facts/rolled-back-images.ts";
-import { isGoodVersion, isRejected, phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
+import { isGoodVersion, isRejected, phaseOf } from "../facts/rollouts.ts";
 import { optionalField } from "../model/optional-field.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
@@ -12,27 +12,7 @@ import { findCluster, type State, versionKey } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
 import type { ChangeSet } from "./change-set.ts";
 import { nextImageDigest, nextTemplateHash } from "./image-digests.ts";
-
-/** Returns the stored versions of a service, oldest first. */
-export function versionsOf(state: State, serviceId: string): readonly ServiceVersion[] {
-  const versions: ServiceVersion[] = [];
-  for (const version of state.serviceVersion.values()) if (version.serviceId === serviceId) versions.push(version);
-  return versions.sort((a, b) => a.version - b.version);
-}
-
-/**
- * Returns the target of a rollback, which is normally the previous version. If the previous version failed, the target
- * is the last good version before it, if there is one. The same holds for a second rollback after one that did not
- * help, which would otherwise alternate between two versions that never worked.
- */
-export function rollbackTarget(state: State, service: Service): ServiceVersion | undefined {
-  const previous = state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0));
-  if (previous === undefined) return undefined;
-  const isAlternating = service.isRollback && !previous.stable && !currentVersion(state, service).stable;
-  if (!isAlternating && !wasReplacedAfterFailure(previous)) return previous;
-  const versions = versionsOf(state, service.id);
-  return versions.findLast((stored) => isGoodVersion(service, stored) && stored.version < previous.version) ?? previous;
-}
+import { versionsOf } from "../facts/versions.ts";
 
 /** A user's rollback rejects the current version and all that are newer than its target, and accepts the target. */
 export function rejectedAfterRollback(state: State, service: Service, target: number): readonly number[] {

@@ -85,3 +85,8 @@ export function nextServiceAddress(
   }
   return undefined;
 }
+
+/** Returns the first address of a node's subnet. It belongs to the bridge, and the node's resolver listens on it. */
+export function gatewayOf(subnet: string): string {
+  return renderAddress(parseCidr(subnet).base + 1);
+}

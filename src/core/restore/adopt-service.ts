@@ -4,7 +4,7 @@
 
 import { deploymentKey } from "../facts/jobs.ts";
 import { needsVirtualAddress, createAddressAllocator } from "../commands/service-address.ts";
-import { versionsOf } from "../commands/versions.ts";
+import { versionsOf } from "../facts/versions.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import { splitDigest } from "../model/image.ts";
 import { type JobRun, type JobState, runKey } from "../model/job.ts";

@@ -2,7 +2,7 @@
 // tasks ("adoption"). The nodes' routes (their network configuration) list every service, including jobs and services
 // scaled to zero, but contain no specs. So such services can be reported, but not reconstructed. Pure.
 
-import { versionsOf } from "../commands/versions.ts";
+import { versionsOf } from "../facts/versions.ts";
 import { currentVersion } from "../facts/current-version.ts";
 import { usedConfigIds } from "../facts/used-configs.ts";
 import type { TaskAssignment } from "../model/assignments.ts";

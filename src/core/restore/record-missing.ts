@@ -1,7 +1,7 @@
 // Records the services, secrets and images that nodes report but the restored state still lacks. `davit status`
 // shows this record, and deployments use it to refuse an older image or an older value of a secret. Pure.
 
-import { findSecretByName } from "../commands/stacks/stack-secrets.ts";
+import { findSecretByName } from "../commands/secret-values.ts";
 import { mountsVolume } from "../facts/volume-users.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { itemsMissingAfterRestore } from "../facts/missing-items.ts";

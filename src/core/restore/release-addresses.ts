@@ -3,7 +3,7 @@
 // Its earlier versions lose it too, so that no rollback brings it back. Pure.
 
 import { INGRESS_PORTS } from "../commands/checks/check-ingress.ts";
-import { versionsOf } from "../commands/versions.ts";
+import { versionsOf } from "../facts/versions.ts";
 import { hasConfinedWriter } from "../facts/confined-stacks.ts";
 import { currentVersion } from "../facts/current-version.ts";
 import { clusterOf } from "../facts/nodes.ts";

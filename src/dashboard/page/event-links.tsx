@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import type { EventView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { href } from "./components.tsx";
-import { TaskLinks } from "./tasks.tsx";
+import { TaskLinks } from "./task-links.tsx";
 
 /** `task` is the event's subject, if that is a current task. */
 export function EventLinks({ event, task }: { readonly event: EventView; readonly task: TaskView | undefined }): VNode {

@@ -12,7 +12,7 @@ import { Bar, href, Link, useShowMore, RelativeTime } from "./components.tsx";
 import { RemedyText } from "./remedy.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
 import { callApi } from "./socket.ts";
-import { TaskLinks } from "./tasks.tsx";
+import { TaskLinks } from "./task-links.tsx";
 
 const INITIAL_NOTICE_COUNT = 8;
 const OUTPUT_LINES = 4;

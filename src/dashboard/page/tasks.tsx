@@ -24,27 +24,7 @@ import {
   RelativeTime,
 } from "./components.tsx";
 import { Table } from "./table.tsx";
-
-/**
- * Links to a task's logs and shell. Renders nothing if the task has no container, or its node is unreachable
- * (`unseenSince` is set).
- */
-export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VNode | null {
-  if (task === undefined || task.state === "pending" || task.state === "rejected" || task.unseenSince !== undefined)
-    return null;
-  return (
-    <span class="row tight">
-      <a class="button" href={href("tasks", task.id, "logs")} aria-label={`Logs of ${task.name}`}>
-        Logs
-      </a>
-      {canOpenShell(task) && (
-        <a class="button" href={href("tasks", task.id, "shell")} aria-label={`Shell in ${task.name}`}>
-          Shell
-        </a>
-      )}
-    </span>
-  );
-}
+import { TaskLinks } from "./task-links.tsx";
 
 export function TaskTable({
   tasks,

@@ -4,18 +4,17 @@
 import { DavitError } from "../../core/model/errors.ts";
 import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "../../core/protocol/one-time-keys.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { lastLine } from "../host-shell.ts";
 import type { HostFacts } from "./facts.ts";
-import { AGENT_BINARY, AGENT_DIR, SSH_USER, USER_HOME } from "../paths.ts";
+import { AGENT_BINARY, SSH_USER, USER_HOME } from "../paths.ts";
 import { REMOVAL_FIFO, REMOVAL_LOG } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
-import { scriptArgv, withVariables } from "../script.ts";
+import { scriptArgv, withVariables, lastLine } from "../script.ts";
 import createUserScript from "../scripts/create-user.sh" with { type: "text" };
 import sshCommandScript from "../scripts/ssh-command.sh" with { type: "text" };
+import { SSH_COMMAND_FILE } from "./units.ts";
 
 /** The script that decides which commands the cluster's key may run, and its path on a node. */
 export const SSH_COMMAND_SCRIPT = withVariables(sshCommandScript, { AGENT_BINARY, REMOVAL_FIFO, REMOVAL_LOG });
-export const SSH_COMMAND_FILE = `${AGENT_DIR}/ssh-command`;
 
 /**
  * Builds the authorized_keys line for the cluster's key. `restrict` disables all features (terminal, agent forwarding,

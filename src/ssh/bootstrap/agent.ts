@@ -3,7 +3,6 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { lastLine } from "../host-shell.ts";
 import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
 import type { HostFacts } from "./facts.ts";
 import {
@@ -33,9 +32,10 @@ import {
   NEEDRESTART_CONFIG,
   NEEDRESTART_INGRESS_SCRIPT,
   SESSIONS_DROP_IN,
+  SSH_COMMAND_FILE,
 } from "./units.ts";
-import { SSH_COMMAND_FILE, SSH_COMMAND_SCRIPT } from "./access.ts";
-import { type HostFile, scriptArgv, withVariables } from "../script.ts";
+import { SSH_COMMAND_SCRIPT } from "./access.ts";
+import { type HostFile, scriptArgv, withVariables, lastLine } from "../script.ts";
 import startAgentScript from "../scripts/start-agent.sh" with { type: "text" };
 import stopContainersScript from "../scripts/stop-containers.sh" with { type: "text" };
 import writeFilesScript from "../scripts/write-files.sh" with { type: "text" };

@@ -4,7 +4,7 @@
 import { unencryptedHostProblem } from "../../core/model/mesh-endpoint.ts";
 import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { DAVIT_INTERFACES } from "./leftovers.ts";
+import { DAVIT_INTERFACES } from "../paths.ts";
 import { planFirewall, planToolInstallation } from "./network-plan.ts";
 import { overlaps } from "../../core/model/ip-address.ts";
 

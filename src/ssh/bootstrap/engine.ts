@@ -5,14 +5,13 @@
 import { DavitError } from "../../core/model/errors.ts";
 import { assertNever } from "../../core/model/invariant.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { lastLine } from "../host-shell.ts";
 import { quoteArgv } from "../quote.ts";
 import { type PackageInstallation, installArgv, planEngine } from "./engine-plan.ts";
 import type { HostFacts } from "./facts.ts";
 import { planToolInstallation } from "./network-plan.ts";
 import { ENGINE_MARKER } from "../paths.ts";
 import type { StepOutcome } from "./steps.ts";
-import { scriptArgv, withVariables } from "../script.ts";
+import { scriptArgv, withVariables, lastLine } from "../script.ts";
 import enableLiveRestoreScript from "../scripts/enable-live-restore.sh" with { type: "text" };
 import installPackagesScript from "../scripts/install-packages.sh" with { type: "text" };
 import runDetachedScript from "../scripts/run-detached.sh" with { type: "text" };

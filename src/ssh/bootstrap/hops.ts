@@ -2,10 +2,10 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Connection } from "../connection.ts";
-import { lastLine, SshHostShell } from "../host-shell.ts";
+import { SshHostShell } from "../host-shell.ts";
 import type { SshTarget } from "../target.ts";
 import type { StepRunner } from "./steps.ts";
-import { scriptArgv } from "../script.ts";
+import { scriptArgv, lastLine } from "../script.ts";
 import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "text" };
 
 /** A jump host, with the host key that later connections expect. */

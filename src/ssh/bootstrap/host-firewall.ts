@@ -3,7 +3,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { lastLine } from "../host-shell.ts";
+import { lastLine } from "../script.ts";
 import { quoteArgv } from "../quote.ts";
 import { writeFiles } from "./agent.ts";
 import type { HostFacts } from "./facts.ts";

@@ -5,25 +5,11 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import type { HostFacts } from "./facts.ts";
-import { parseNodeFile } from "./node-file.ts";
+import { parseNodeFile, type ClusterMembership } from "./node-file.ts";
 import { REMOVAL_FAILURE_LINE, REMOVAL_SCRIPT } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 import { scriptArgv } from "../script.ts";
-
-/** The network interfaces that davit creates on a node. */
-export const DAVIT_INTERFACES: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
-
-export type ClusterMembership = {
-  readonly clusterId: string;
-  /** The names of the cluster's nodes, by ID. */
-  readonly nodeNamesById: ReadonlyMap<string, string>;
-  /** The IDs of the nodes that the coordinator is connected to. */
-  readonly connectedNodeIds?: ReadonlySet<string>;
-  /** The IDs of the removed nodes that the cluster has records of. */
-  readonly removedNodeIds?: ReadonlySet<string>;
-  /** True for `--take-over`: the user confirms that the host's previous cluster no longer exists. */
-  readonly takesOver?: boolean;
-};
+import { DAVIT_INTERFACES } from "../paths.ts";
 
 /**
  * Returns the host's previous node ID if its node.json names a removed node of this cluster, and undefined otherwise.

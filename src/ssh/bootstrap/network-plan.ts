@@ -2,7 +2,7 @@
 // to add to its own firewall. Has no side effects.
 
 import { TUNNEL_PORT } from "../../core/model/records.ts";
-import { IPTABLES_UNIT_NAME } from "../paths.ts";
+import { IPTABLES_UNIT_NAME, FIREWALL_RULE_NAME } from "../paths.ts";
 import type { HostFile } from "../script.ts";
 import type { HostFacts } from "./facts.ts";
 import { iptablesFiles } from "./iptables.ts";
@@ -56,12 +56,6 @@ export function planToolInstallation(facts: HostFacts): ToolPlan {
     packages: missingTools.map((tool) => tool[packageManager]),
   };
 }
-
-/**
- * The comment on davit's rules in ufw, and davit's service name in firewalld. Uninstalling finds the rules by this
- * name.
- */
-export const FIREWALL_RULE_NAME = "davit-mesh";
 
 /** The cluster-wide settings for connections between nodes. */
 export type MeshSettings = { readonly port: number; readonly encryption: "wireguard" | "off" };

@@ -9,6 +9,18 @@ export type NodeFile = {
   readonly formerId?: string;
 };
 
+export type ClusterMembership = {
+  readonly clusterId: string;
+  /** The names of the cluster's nodes, by ID. */
+  readonly nodeNamesById: ReadonlyMap<string, string>;
+  /** The IDs of the nodes that the coordinator is connected to. */
+  readonly connectedNodeIds?: ReadonlySet<string>;
+  /** The IDs of the removed nodes that the cluster has records of. */
+  readonly removedNodeIds?: ReadonlySet<string>;
+  /** True for `--take-over`: the user confirms that the host's previous cluster no longer exists. */
+  readonly takesOver?: boolean;
+};
+
 /** Returns undefined if the text is empty, truncated or invalid. */
 export function parseNodeFile(text: string): NodeFile | undefined {
   try {

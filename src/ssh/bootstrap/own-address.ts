@@ -3,7 +3,7 @@
 // coordinator. A public address may be open only to the user's own machine.
 
 import type { HostFacts } from "./facts.ts";
-import { DAVIT_INTERFACES } from "./leftovers.ts";
+import { DAVIT_INTERFACES } from "../paths.ts";
 import type { StepOutcome } from "./steps.ts";
 import { isPrivateIpv4, overlaps } from "../../core/model/ip-address.ts";
 import type { SshAddress } from "../../core/model/records.ts";

@@ -25,10 +25,10 @@ import {
   UNIT_FILE,
   SSH_USER,
   USER_HOME,
+  FIREWALL_RULE_NAME,
 } from "../paths.ts";
 import { withVariables } from "../script.ts";
 import removeScript from "../scripts/remove.sh" with { type: "text" };
-import { FIREWALL_RULE_NAME } from "./network-plan.ts";
 
 export const REMOVAL_SCRIPT_FILE = `${AGENT_DIR}/remove`;
 export const REMOVAL_SERVICE_NAME = "davit-remove.service";

@@ -1,7 +1,15 @@
 // Defines the agent's systemd unit, and the files that keep the host from interrupting davit: drop-ins for login
 // sessions and Docker, and settings for needrestart.
 
-import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, AGENT_UNIT_NAME, SSH_USER, STOP_CONTAINERS_FILE } from "../paths.ts";
+import {
+  AGENT_BINARY,
+  RUNTIME_DIR,
+  STATE_DIR,
+  AGENT_UNIT_NAME,
+  SSH_USER,
+  STOP_CONTAINERS_FILE,
+  AGENT_DIR,
+} from "../paths.ts";
 
 /**
  * The agent's systemd unit. `/run/davit` is kept when the agent restarts, because it stores the remaining lease time
@@ -73,3 +81,5 @@ export const NEEDRESTART_INGRESS_SCRIPT = `#!/bin/sh
 # Written by davit. A reload also loads the new libraries, and keeps open connections.
 exec systemctl reload davit-ingress.service
 `;
+
+export const SSH_COMMAND_FILE = `${AGENT_DIR}/ssh-command`;

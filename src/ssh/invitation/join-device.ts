@@ -10,7 +10,7 @@ import { checkHost, installNode, type InstalledNode } from "../bootstrap/install
 import { ownAddressOf } from "../bootstrap/own-address.ts";
 import { REMOVAL_SERVICE_NAME } from "../bootstrap/removal.ts";
 import { createStepRunner, type StepOutcome, type StepProgress } from "../bootstrap/steps.ts";
-import { lastLine } from "../host-shell.ts";
+import { lastLine } from "../script.ts";
 import { AGENT_BINARY, NODE_FILE } from "../paths.ts";
 import type { SshAddress } from "../../core/model/records.ts";
 import type { CallCoordinator, Timers } from "./coordinator-calls.ts";

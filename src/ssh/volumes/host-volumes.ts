@@ -5,8 +5,7 @@ import { findMountInVolume, MOUNT_TABLE_PATH, isPathInVolume } from "../../core/
 import type { FilesSince } from "../../core/facts/waiting-deletions.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { lastLine } from "../host-shell.ts";
-import { scriptArgv } from "../script.ts";
+import { scriptArgv, lastLine } from "../script.ts";
 import countOldFilesScript from "../scripts/count-old-files.sh" with { type: "text" };
 import filesSinceScript from "../scripts/files-since.sh" with { type: "text" };
 import unchangedScript from "../scripts/unchanged-volumes.sh" with { type: "text" };

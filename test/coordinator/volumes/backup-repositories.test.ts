@@ -2,7 +2,7 @@
 // backup.
 
 import { expect, test } from "vitest";
-import { volumeBackupView } from "../../../src/api/volumes/volume-backups.ts";
+import { volumeBackupView } from "../../../src/api/volumes/backup-views.ts";
 import { createSecretEncrypter } from "../../../src/auth/secret-values.ts";
 import { ensureDefaultPassword } from "../../../src/core/commands/volumes/backup-secrets.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";

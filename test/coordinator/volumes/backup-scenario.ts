@@ -3,7 +3,7 @@
 
 import { randomBytes } from "node:crypto";
 import { expect } from "vitest";
-import { volumeBackupView } from "../../../src/api/volumes/volume-backups.ts";
+import { volumeBackupView } from "../../../src/api/volumes/backup-views.ts";
 import { createSecretEncrypter } from "../../../src/auth/secret-values.ts";
 import { decrypt } from "../../../src/auth/encryption.ts";
 import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";

@@ -6,7 +6,6 @@ import {
   putCertificate,
   removeCertificate,
   renewCertificate,
-  setMaintenance,
 } from "../../../src/core/commands/certificates.ts";
 import { findIngressConflicts, validateIngress } from "../../../src/core/commands/checks/check-ingress.ts";
 import type { CommandContext } from "../../../src/core/commands/command.ts";
@@ -15,6 +14,7 @@ import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, emptyState, type MutableState } from "../../../src/core/model/world.ts";
 import { serviceOf } from "../../fakes/stacks.ts";
+import { setMaintenance } from "../../../src/core/commands/maintenance.ts";
 
 const CONTEXT = { nowMs: 1_800_000_000_000 } as CommandContext;
 

@@ -3,7 +3,7 @@
 
 import { isProgram } from "../../../src/core/model/program.ts";
 import type { EngineContainer, ExecSession, TaskDriver } from "../../../src/ports/container-engine.ts";
-import { isHolder } from "../program/holder.ts";
+import { isHolder } from "../host/program-names.ts";
 import { SystemdDriver, type SystemdDriverContext } from "../program/systemd-driver.ts";
 import { FunctionEngine } from "./function-engine.ts";
 

@@ -1,29 +1,35 @@
 // Reports the node's metrics to the coordinator with every third heartbeat, in "metrics" frames. Every 30 s, the reporter
 // also reads the node info (Docker version, resources, ports in use), and sends the info if it has changed.
 
-import type { AgentCore } from "../agent-core.ts";
+import type { OpenSession, SharedSessionState } from "../session/shared.ts";
 import type { NodeInfoReader } from "./node-info.ts";
 import { cpuBusyFraction, type CpuTimes, cpuTimes, diskBytes, memoryUsedBytes } from "./proc.ts";
 
 const HEARTBEATS_PER_METRICS = 3;
 const NODE_INFO_INTERVAL_MS = 30_000;
 
+type CoordinatorLink = Pick<OpenSession, "sendFrame"> & {
+  onHeartbeat: SharedSessionState["onHeartbeat"];
+  readonly isConnected: boolean;
+  readonly sendNodeReport: () => void;
+};
+
 export class HostReporter {
-  readonly #core: AgentCore;
+  readonly #link: CoordinatorLink;
   readonly #nodeInfo: NodeInfoReader;
   readonly #fallbackDir: string;
   #timer: ReturnType<typeof setInterval> | undefined;
   #lastCpuTimes: CpuTimes = cpuTimes();
 
   /** The file system of `fallbackDir` is measured until Docker has reported its data directory. */
-  constructor(core: AgentCore, nodeInfo: NodeInfoReader, fallbackDir: string) {
-    this.#core = core;
+  constructor(link: CoordinatorLink, nodeInfo: NodeInfoReader, fallbackDir: string) {
+    this.#link = link;
     this.#nodeInfo = nodeInfo;
     this.#fallbackDir = fallbackDir;
   }
 
   start(): void {
-    this.#core.onHeartbeat = (index) => {
+    this.#link.onHeartbeat = (index) => {
       if (index % HEARTBEATS_PER_METRICS === 1) this.#reportMetrics();
       // The facts often change soon after a start, when the ingress opens its ports.
       if (index === 2) void this.#reportNodeInfo();
@@ -38,7 +44,7 @@ export class HostReporter {
   #reportMetrics(): void {
     const cpu = cpuTimes();
     const disk = diskBytes(this.#nodeInfo.engineDataDir ?? this.#fallbackDir);
-    this.#core.sendFrame({
+    this.#link.sendFrame({
       type: "metrics",
       metrics: {
         cpuFraction: cpuBusyFraction(this.#lastCpuTimes, cpu),
@@ -51,8 +57,8 @@ export class HostReporter {
   }
 
   async #reportNodeInfo(): Promise<void> {
-    if (!this.#core.isConnected) return;
+    if (!this.#link.isConnected) return;
     await this.#nodeInfo.refresh();
-    this.#core.sendNodeReport();
+    this.#link.sendNodeReport();
   }
 }

@@ -2,7 +2,6 @@
 // network configuration from the coordinator). Pure.
 
 import { byName, compareBy } from "../../../src/core/model/compare.ts";
-import { parseCidr, renderAddress } from "../../../src/core/model/ip-address.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -121,9 +120,4 @@ export function meshOf(routes: Routes["sections"]): MeshRoutes | undefined {
 /** Returns the cluster's address pool, or undefined until the node has its routes. */
 export function addressPoolOf(routes: Routes["sections"]): string | undefined {
   return meshOf(routes)?.addressPool;
-}
-
-/** Returns the first address of a node's subnet. It belongs to the bridge, and the node's resolver listens on it. */
-export function gatewayOf(subnet: string): string {
-  return renderAddress(parseCidr(subnet).base + 1);
 }

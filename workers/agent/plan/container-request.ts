@@ -5,7 +5,7 @@ import { hostnameFor } from "../../../src/core/facts/hostnames.ts";
 import { optionalField } from "../../../src/core/model/optional-field.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
-import { gatewayOf } from "../network/network-view.ts";
+import { gatewayOf } from "../../../src/core/model/subnets.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
 import { ADDRESS_LABEL, findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";

@@ -4,10 +4,10 @@
 
 import type { Mount } from "../../../src/core/model/mounts.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import type { ContainerRequest, EngineContainer } from "../../../src/ports/container-engine.ts";
+import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import holderScript from "./holder.sh" with { type: "text" };
+import { HOLDER_LABEL } from "../host/program-names.ts";
 
-const HOLDER_LABEL = "davit.program";
 /** The named pipes between holder.sh and supervisor.sh. */
 export const PIPE_NAMES = ["stop", "exit"];
 export const BASH = "/bin/bash";
@@ -19,10 +19,6 @@ export type HolderHost = {
   readonly libraries: readonly string[];
   readonly hostname: string;
 };
-
-export function isHolder({ labels }: Pick<EngineContainer, "labels">): boolean {
-  return labels[HOLDER_LABEL] !== undefined;
-}
 
 /** The holder gets none of the program's variables, secrets and limits. */
 export function holderRequest(

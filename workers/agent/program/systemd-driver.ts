@@ -37,10 +37,10 @@ import {
   type ProgramUnit,
   renderEnvironment,
   supervisorCommand,
-  unitNames,
 } from "./units.ts";
 import { ensureStackUser } from "./users.ts";
 import { writeWarning } from "./write-warning.ts";
+import { unitNames } from "../host/program-names.ts";
 
 /** The first version that knows all settings of the sandbox. */
 const MIN_SYSTEMD_VERSION = 248;

@@ -5,6 +5,7 @@
 import { isSandboxed, PROGRAM_FOLDER } from "../../../src/core/model/program.ts";
 import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { ExecRequest } from "../../../src/ports/container-engine.ts";
+import { unitNames } from "../host/program-names.ts";
 
 /** A file or folder of the host, and the path at which the program sees it. */
 export type Bind = { readonly source: string; readonly target: string; readonly readOnly: boolean };
@@ -56,15 +57,6 @@ const HOST_INTERFACES = "InaccessiblePaths=-+/sys/class/net -+/sys/devices/virtu
 
 /** Through these sockets glibc would ask the host's resolver, which does not know the task's networks. */
 const HOST_RESOLVERS = "InaccessiblePaths=-/run/systemd/resolve/io.systemd.Resolve -/run/nscd";
-
-/** The slice's name contains the holder's ID, by which the agent finds the cgroups of any container. */
-export function unitNames(id: string): { program: string; supervisor: string; slice: string } {
-  return {
-    program: `davit-program-${id.slice(0, 12)}.service`,
-    supervisor: `davit-supervisor-${id.slice(0, 12)}.service`,
-    slice: `system-davitprogram_${id}.slice`,
-  };
-}
 
 /** Returns the command that sets or changes the limits. A limit of 0 means none. */
 export function limitsCommand(id: string, { limits, reservations }: ResourceSpec): readonly string[] {

@@ -10,7 +10,6 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import type { NetworkState } from "../../../src/ports/node-network.ts";
-import type { AgentIdentity, AgentPorts } from "../agent-ports.ts";
 import type { TaskFence } from "../fence/task-fence.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
@@ -38,8 +37,9 @@ import type { PortWatcher } from "./port-watcher.ts";
 import type { Prober } from "./prober.ts";
 import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
+import type { AgentIdentity, ReconcilerPorts } from "./reconciler-ports.ts";
 
-export type ReconcilerContext = AgentIdentity & AgentPorts & ReconcilerParts;
+export type ReconcilerContext = AgentIdentity & ReconcilerPorts & ReconcilerParts;
 
 /** What the agent builds on top of its ports. */
 type ReconcilerParts = {

@@ -9,7 +9,7 @@ import type { State } from "../../../core/model/world.ts";
 import type { BlobStore } from "../../../images/blob-store.ts";
 import type { PairNetwork, PeerStream } from "../../../ports/pair.ts";
 import type { MemberStream, NodeLinks } from "../../../ssh/node-links.ts";
-import { openSshConnections, type SharedSsh } from "../../host-operations.ts";
+import { openSshConnections, type SharedSsh } from "../../agent-client/ssh-connections.ts";
 import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
 import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";

@@ -12,18 +12,18 @@ import { nodeSupports } from "../../../core/model/features.ts";
 import type { ImageBlob } from "../../../core/model/image.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { World } from "../../../core/model/world.ts";
-import {
-  type StandbyRemoval,
-  type StandbyRemovalResult,
-  type StandbySetup,
-  type StandbySetupResult,
+import type {
+  StandbyRemoval,
+  StandbyRemovalResult,
+  StandbySetup,
+  StandbySetupResult,
 } from "../../../core/pair/set-up.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { HostCommands } from "../../../ports/host-shell.ts";
 import type { Log } from "../../../ports/log.ts";
 import { architectureOf } from "../../../ssh/bootstrap/architecture.ts";
 import { uploadBinary } from "../../../ssh/bootstrap/binary.ts";
-import { lastLine } from "../../../ssh/host-shell.ts";
+import { lastLine } from "../../../ssh/script.ts";
 import { AGENT_BINARY } from "../../../ssh/paths.ts";
 import type { CommitQueue } from "../../commit-queue.ts";
 import type { AgentBinaryProvider } from "../../nodes/agent-binary.ts";

@@ -4,25 +4,18 @@
 
 import { PassThrough } from "node:stream";
 import { reasonOf } from "../../../core/model/errors.ts";
-import type { Node } from "../../../core/model/records.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Log } from "../../../ports/log.ts";
 import { acceptArgv, connectArgv } from "./direct-scripts.ts";
 import type { SshKeyPair } from "../../../ssh/key-pair.ts";
 import { discardOutput, waitForDrain, type HostStream } from "../../agent-client/host-stream.ts";
+import type { Program, SourceProgram, NodePipe } from "../legacy-pipe.ts";
 
 /**
  * After a direct connection between two nodes fails, their data is relayed through the coordinator for this long.
  * Otherwise retries would keep failing on a path that connects but drops large packets.
  */
 export const RELAY_AFTER_FAILURE_MS = 15 * 60_000;
-
-type Program = { readonly node: Node; readonly argv: readonly string[] };
-/** The program reads the bytes in `stdinPrefix` first, and then the other program's output. */
-type SourceProgram = Program & { readonly stdinPrefix?: Uint8Array };
-
-/** Resolves when both programs have exited with 0. The first failure also kills the other program. */
-export type NodePipe = (from: SourceProgram, to: Program) => Promise<void>;
 
 export type NodePipeInput = {
   readonly stream: HostStream;

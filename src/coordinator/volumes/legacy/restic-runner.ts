@@ -14,7 +14,7 @@ import { formatTruncatedList, parseBackupSummary, parseSnapshots } from "../../.
 import { readAsText } from "../../../images/streams.ts";
 import { discardOutput, type HostStream } from "../../agent-client/host-stream.ts";
 import { repositoryAccessOf, type BackupTarget, type RunRestic } from "../repository-client.ts";
-import type { NodePipe } from "./node-pipes.ts";
+import type { NodePipe } from "../legacy-pipe.ts";
 import {
   backupArgv,
   stdioSftpCommand,

@@ -6,7 +6,7 @@ import { volumeNames } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import { versionsOf } from "../versions.ts";
+import { versionsOf } from "../../facts/versions.ts";
 
 const REMEDY = "restore the previous files and run davit deploy";
 

@@ -33,7 +33,7 @@ import { validateServiceReferences, validatePlacement } from "./check-placement.
 import { validateUpdatePolicies } from "./check-policies.ts";
 import { validateNetworkNames, validateTexts } from "./check-texts.ts";
 import { validateSecretUse } from "./check-secrets.ts";
-import { validatePerReplicaVolumes } from "../volumes/per-replica-volumes.ts";
+import { validatePerReplicaVolumes } from "./check-per-replica.ts";
 import { validateMainServices, validateSidecar } from "./check-sidecars.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
 import { validateProgram, validateProgramVolumes } from "./check-program.ts";

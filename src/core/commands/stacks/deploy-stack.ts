@@ -38,7 +38,7 @@ import { swappedVolumeWarnings } from "../checks/check-swapped-volumes.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { removeSecrets, removeUnlistedSecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
+import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
 import {
   deployService,
@@ -58,6 +58,7 @@ import {
   withoutOldDataOfKeptVolumes,
 } from "./deploy-volumes.ts";
 import { findKeptImage, keptImageWarnings } from "../../facts/rolled-back-images.ts";
+import { storeSecret } from "../secret-values.ts";
 
 export type DeployResult = {
   readonly stack: string;

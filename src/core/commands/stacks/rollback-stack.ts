@@ -22,7 +22,7 @@ import {
   addRollbackConfirmation,
   alreadyBackNote,
 } from "../services.ts";
-import { rollbackTarget, versionsOf } from "../versions.ts";
+import { rollbackTarget, versionsOf } from "../../facts/versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { describeSpecChange, joinDifferences } from "./describe-change.ts";
 import { byName } from "../../model/compare.ts";

@@ -11,7 +11,7 @@ import { SSH_KEY_VARIABLE, type VolumeBackup, PASSWORD_SECRET } from "../../mode
 import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { hasBackupsEncryptedWith } from "../secret-users.ts";
-import { findSecretByName, storeSecret } from "../stacks/stack-secrets.ts";
+import { findSecretByName, storeSecret } from "../secret-values.ts";
 
 /**
  * Stores the generated password unless one exists. Throws `not_found` if the secret was deleted although backups are

@@ -1,61 +1,12 @@
-// Handles per-replica volumes (`x-davit.per_replica`), where each replica of a service has its own volume. Validates
-// their settings, resolves which volume a command refers to, and reports the data that remains after scaling down.
-// Pure.
+// Handles per-replica volumes (`x-davit.per_replica`), where each replica of a service has its own volume. Resolves
+// which volume a command refers to, and reports the data that remains after scaling down. Pure.
 
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Volume } from "../../model/records.ts";
-import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { type ValidationError, validationError } from "../checks/validation-error.ts";
 import { findByNameOrId } from "../resolve.ts";
-
-const PER_REPLICA_KEY = "x-davit.per_replica";
-
-export function validatePerReplicaVolumes({ services, volumes }: StackSpec): readonly ValidationError[] {
-  const perReplicaVolumes = volumes.filter(({ perReplica }) => perReplica === true);
-  const names = new Set(perReplicaVolumes.map(({ name }) => name));
-  return [
-    ...perReplicaVolumes.flatMap(validateVolume),
-    ...volumes.flatMap(({ name }) => {
-      const baseName = /^(.*)\.\d+$/.exec(name)?.[1] ?? "";
-      return names.has(baseName)
-        ? [validationError(`volumes.${name}`, `this name is reserved for a per-replica volume of ${baseName}`)]
-        : [];
-    }),
-    ...services.flatMap((service) => validateMounts(service, names)),
-  ];
-}
-
-function validateVolume({ name, external, folder, driver, driverOpts }: VolumeSpec): readonly ValidationError[] {
-  const where = `volumes.${name}`;
-  if (external) return [validationError(where, `${PER_REPLICA_KEY} cannot be combined with external`)];
-  const isSingleLocation = folder !== undefined || (driver === "local" && driverOpts["device"] !== undefined);
-  return isSingleLocation
-    ? [validationError(where, `${PER_REPLICA_KEY} cannot be combined with a device: all replicas would share it`)]
-    : [];
-}
-
-function validateMounts(
-  { name, mode, template }: ServiceSpec,
-  perReplicaNames: ReadonlySet<string>,
-): readonly ValidationError[] {
-  return template.container.mounts.flatMap((mount) => {
-    if (mount.kind !== "volume") return [];
-    if (perReplicaNames.has(mount.volume) !== (mount.perReplica === true))
-      return [
-        validationError(name, `mounts volume ${mount.volume}, but the mount and the volume disagree on perReplica`),
-      ];
-    if (mount.perReplica !== true || mode.kind === "replicated") return [];
-    const hint = mode.kind === "global" ? ": a global service has a separate volume on each node anyway" : "";
-    return [
-      validationError(
-        name,
-        `mounts volume ${mount.volume}: ${PER_REPLICA_KEY} works only for replicated services${hint}`,
-      ),
-    ];
-  });
-}
 
 /**
  * Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. For the per-replica

@@ -23,7 +23,7 @@ import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { eventOf, outcomeOf, unchanged, type Update } from "../command.ts";
-import { findSecretByName } from "../stacks/stack-secrets.ts";
+import { findSecretByName } from "../secret-values.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
 import { describeBackupFailure } from "./earlier-backups-advice.ts";
 

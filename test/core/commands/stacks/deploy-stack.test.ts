@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import type { Command } from "../../../../src/core/commands/command.ts";
 import { deployPartOfStack, deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { scaleService } from "../../../../src/core/commands/services.ts";
-import { versionsOf } from "../../../../src/core/commands/versions.ts";
+import { versionsOf } from "../../../../src/core/facts/versions.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { idSourceFrom } from "../../../../src/core/model/ids.ts";
 import { type ConfigFile, type ConfigMount, MAX_CONFIG_BYTES } from "../../../../src/core/model/mounts.ts";

@@ -10,7 +10,7 @@ import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
 import { activeEndpoints } from "../firewall/balance.ts";
-import { gatewayOf } from "../network-view.ts";
+import { gatewayOf } from "../../../../src/core/model/subnets.ts";
 
 /** How long to wait for a client's first data. After that, the client is assumed to expect the server to send first. */
 const SILENT_CLIENT_WAIT_MS = 100;

@@ -4,9 +4,8 @@
 
 import type { Socket } from "bun";
 import { listenOnUdp } from "../udp-server.ts";
+import { ECHO_PORT } from "../mesh/names.ts";
 
-/** UDP and TCP port on each node's mesh address. */
-export const ECHO_PORT = 7_374;
 const MAX_STREAMS = 4;
 /** Socket timeout. No measurement takes longer. */
 const STREAM_TIMEOUT_SECONDS = 15;

@@ -11,11 +11,10 @@ import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SILENT_AFTER_SECONDS } from "../mesh/gateway-links.ts";
-import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
+import { WIREGUARD_LINK, VXLAN_LINK, ECHO_PORT } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";
 import type { RunHostCommand } from "../run-command.ts";
 import { trySend } from "../udp-server.ts";
-import { ECHO_PORT } from "./echo-server.ts";
 
 const SMALL_PACKET_BYTES = 64;
 const SMALL_PACKET_COUNT = 10;

@@ -13,7 +13,7 @@ import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { readIfExists } from "../../state/disk.ts";
 import { CheckSchedule } from "../check-schedule.ts";
-import { gatewayOf } from "../network-view.ts";
+import { gatewayOf } from "../../../../src/core/model/subnets.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";

@@ -6,7 +6,7 @@ import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
 import { RESOLV_CONF } from "../../engine/create-body.ts";
-import { gatewayOf } from "../network-view.ts";
+import { gatewayOf } from "../../../../src/core/model/subnets.ts";
 
 /**
  * Renders a task's resolv.conf. The first nameserver is this node's resolver. The second is another resolver in its site, as

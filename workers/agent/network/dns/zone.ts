@@ -13,7 +13,7 @@ import { coversHost } from "../../../../src/core/model/ingress.ts";
 import { type Cidr, contains, parseCidr } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { startingEndpoints } from "../firewall/balance.ts";
-import { gatewayOf } from "../network-view.ts";
+import { gatewayOf } from "../../../../src/core/model/subnets.ts";
 
 /**
  * The sender of a query. Clients with the same `cacheScope` get the same answers. An `unknownInPool` client has an

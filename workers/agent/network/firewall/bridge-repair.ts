@@ -8,7 +8,7 @@ import type { EngineNetwork } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { MTU_OPTION } from "../../engine/bridge-options.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { gatewayOf } from "../network-view.ts";
+import { gatewayOf } from "../../../../src/core/model/subnets.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 
 /**

@@ -6,7 +6,7 @@ import { isIpv4, isIpv6 } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
-import { gatewayOf } from "../network-view.ts";
+import { gatewayOf } from "../../../../src/core/model/subnets.ts";
 import { hashOf } from "./balance.ts";
 
 /** The interfaces that may carry addresses from the cluster's pool. */

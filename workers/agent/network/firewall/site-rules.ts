@@ -5,8 +5,7 @@
 import { TUNNEL_PORT } from "../../../../src/core/model/records.ts";
 import type { MeshNode, ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
-import { ECHO_PORT } from "../check/echo-server.ts";
-import { PUBLISHED_MARK, VXLAN_LINK, WIREGUARD_LINK } from "../mesh/names.ts";
+import { PUBLISHED_MARK, VXLAN_LINK, WIREGUARD_LINK, ECHO_PORT } from "../mesh/names.ts";
 import { EDGE_TUNNEL_MARK } from "./names.ts";
 import { hex, type NodeAddresses } from "./rule-inputs.ts";
 

@@ -29,6 +29,9 @@ export const ROUTE_PROTOCOL = 73;
 /** The mesh's own nftables table. */
 export const MESH_NFT_TABLE = "davit_mesh";
 
+/** UDP and TCP port on each node's mesh address. */
+export const ECHO_PORT = 7_374;
+
 /** Returns the MAC address of a node's tunnel interface. */
 export function tunnelMacAddress(nodeNumber: number): string {
   return `02:64:76:00:00:${nodeNumber.toString(16).padStart(2, "0")}`;

@@ -4,8 +4,7 @@
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
-import { isHolder } from "../../program/holder.ts";
-import { unitNames } from "../../program/units.ts";
+import { isHolder, unitNames } from "../../host/program-names.ts";
 import { takeTurn } from "../container-turns.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow, runProgram } from "../program.ts";
