@@ -10,7 +10,6 @@ import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag } from "./flags.ts";
 import { OutageTracker, reportDetached } from "./poll.ts";
 import { renderError } from "./render/error.ts";
-import { nextSteps } from "./render/next-steps.ts";
 import { ProgressPrinter } from "./render/progress.ts";
 import { RepeatedFailures } from "./repeated-failures.ts";
 import { checkRoutesServed, findFailure, timeoutError } from "./wait-errors.ts";
@@ -65,6 +64,8 @@ export const TRANSFER_TIMEOUT_FLAG = {
 } as const;
 export const DEFAULT_TIMEOUT_MS = parseDuration("5m");
 export type WaitFlags = { readonly detach: boolean; readonly timeout?: number; readonly waitMonitor: boolean };
+
+const STILL_MONITORED = "an early crash can still fail this update; --wait-monitor waits to see";
 
 /**
  * Marks the service's current version as the expected version. The wait fails if the service has a different version
@@ -273,4 +274,29 @@ function withServiceName(view: ProgressView, services: readonly AwaitedService[]
 function reportInterrupted(context: CliContext, lastProgress: readonly ProgressView[]): void {
   const names = lastProgress.filter((service) => !service.done).map((service) => service.service);
   reportDetached(context, { operation: "the change", progressCommand: ["davit service ps", ...names].join(" ") });
+}
+
+/**
+ * Says what the user can do with an update that is not over. In a trial, the new tasks wait for their promotion. After
+ * a switch, the old tasks are kept for a rollback.
+ */
+function nextSteps(progress: readonly ProgressView[]): readonly string[] {
+  const hints = progress.flatMap(({ service, state, message }) => {
+    if (state === "trial") return `${service}: ${message}. ${promotionHint(service)}`;
+    return state === "switched" ? `${service}: ${message}. ${oldTasksHint(service)}` : [];
+  });
+  return progress.some(isMonitoredUpdate) ? [...hints, STILL_MONITORED] : hints;
+}
+
+/** A first version has nothing to go back to, and a completed migration cannot fail any more. */
+function isMonitoredUpdate({ state, tasks }: ProgressView): boolean {
+  return state === "watching" && tasks.some((task) => task.state === "running" && task.specVersion > 1);
+}
+
+function promotionHint(service: string): string {
+  return `To continue, run davit rollout promote ${service}; to return to the old version, davit rollout abort ${service}`;
+}
+
+function oldTasksHint(service: string): string {
+  return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
 }

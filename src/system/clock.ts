@@ -3,8 +3,7 @@
 
 import { dlopen, FFIType, ptr } from "bun:ffi";
 import { readFileSync } from "node:fs";
-import type { Clock } from "../ports/clock.ts";
-import { startTimer } from "./timer.ts";
+import { type Clock, MAX_TIMEOUT_MS, type Timer } from "../ports/clock.ts";
 
 const CLOCK_BOOTTIME = 7;
 
@@ -43,4 +42,20 @@ function createBootClock(): () => number {
   } catch {
     return () => Number(readFileSync("/proc/uptime", "utf8").split(" ")[0]) * 1_000;
   }
+}
+
+/**
+ * Starts a timer of any length. `setTimeout` takes at most 24.8 days, and runs a longer timer after one millisecond.
+ * Users choose many delays, such as a service's idle time, so a loop that waits for one would never rest.
+ */
+function startTimer(delayMs: number, run: () => void): Timer {
+  let handle: ReturnType<typeof setTimeout>;
+  const wait = (remainingMs: number): void => {
+    handle =
+      remainingMs > MAX_TIMEOUT_MS
+        ? setTimeout(() => wait(remainingMs - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS)
+        : setTimeout(run, remainingMs);
+  };
+  wait(delayMs);
+  return { cancel: () => clearTimeout(handle) };
 }

@@ -24,7 +24,6 @@ import { sendsIgnoredFiles } from "./compose-form.ts";
 import { loadForDeployment } from "./files-deploy.ts";
 import { folderContains, isPrivateName } from "./files-rules.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
-import { withKeptVariables } from "./keep-env.ts";
 import type { FunctionSource } from "./load.ts";
 import { droppedLabels, findLosses } from "./losses.ts";
 import { isFolder, readProject } from "./project.ts";
@@ -198,4 +197,29 @@ async function readDeployed(context: CliContext, name: string): Promise<Deployed
   if (service === undefined) return undefined;
   const volumes = functionHas(service.template.container, "data") ? await client("GET /v1/volumes") : [];
   return { service, job, backup: volumes.find((volume) => volume.name === `${stack}_data`)?.backup };
+}
+
+/**
+ * Adds the variables of --keep-env to `env`. Earlier versions count too, so that the flag also brings back a variable
+ * that an update has dropped. Throws `not_found` if no stored version has one of them.
+ */
+async function withKeptVariables(
+  context: CliContext,
+  flags: FunctionFlags,
+  deployed: DeployedFunction | undefined,
+): Promise<FunctionFlags> {
+  if (flags.keepEnv === undefined) return flags;
+  const client = await context.client();
+  const view = deployed && (await client("GET /v1/services/{ref}", { ref: deployed.service.name }));
+  const versions = (view?.versions ?? []).toSorted((a, b) => b.version - a.version);
+  const previous = versions.find(({ version }) => version === view?.previousVersion);
+  const environments = [view, previous, ...versions].map((each) => each?.spec.template.container.env ?? {});
+  const kept = flags.keepEnv.map((name) => {
+    const value = environments.find((env) => Object.hasOwn(env, name))?.[name];
+    if (value !== undefined) return `${name}=${value}`;
+    throw new DavitError("not_found", `cannot keep the variable ${name}: no stored version of the function has it`, {
+      hint: `set it with --env ${name}=VALUE instead`,
+    });
+  });
+  return { ...flags, env: [...kept, ...(flags.env ?? [])] };
 }

@@ -9,7 +9,6 @@ import { type Colorize, createColorizer } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatDuration } from "../../client/units.ts";
 import { type StatusLine, terminalLines } from "../render/status-lines.ts";
-import { noteOfStep } from "./join-notes.ts";
 
 /** A step's duration is printed only if the step took at least this long. */
 const MIN_SHOWN_DURATION_MS = 100;
@@ -17,6 +16,18 @@ const MIN_SHOWN_DURATION_MS = 100;
 const PROGRESS_INTERVAL_MS = 10_000;
 
 type RunningStep = { readonly line: string; readonly message: string; readonly elapsedAtLastPrintMs: number };
+
+/** These steps log in, or install davit's own user, files and services. */
+const ROUTINE_STEPS: ReadonlySet<string> = new Set([
+  "connect",
+  "access",
+  "upload",
+  "agent",
+  "files",
+  "coordinator",
+  "start",
+  "answer",
+]);
 
 export class JoinProgressPrinter {
   readonly #context: CliContext;
@@ -121,4 +132,12 @@ export class JoinProgressPrinter {
       this.#draw();
     }
   }
+}
+
+/**
+ * Returns what the user must see of a finished step even without --verbose, or "". Only results that are known to be
+ * routine are left out, so an older coordinator's warning shows, and so does a change to a firewall or a jump host.
+ */
+function noteOfStep({ step, state, message, note }: JoinProgress): string {
+  return note ?? (state === "skipped" || ROUTINE_STEPS.has(step) ? "" : message);
 }

@@ -4,7 +4,7 @@ import { buildCommand } from "@stricli/core";
 import type { ServiceView } from "../../contract/services.ts";
 import type { DeployView } from "../../contract/stacks.ts";
 import type { ProgressView } from "../../contract/system.ts";
-import { mapAt, type MapNode } from "../../compose/tree/node.ts";
+import { mapAt, type MapNode, get } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
 import {
@@ -43,7 +43,6 @@ import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
-import { warnOfInactiveProfiles } from "./inactive-profiles.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 import { createStaleImageWarner } from "./stale-images.ts";
@@ -53,7 +52,7 @@ import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
 import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
 import { withSharedReads } from "../shared-reads.ts";
-import { readAhead } from "./read-ahead.ts";
+import { profilesOf } from "../../compose/profiles.ts";
 
 type DeployFlags = YesFlag &
   ComposeFlags &
@@ -293,4 +292,35 @@ async function reportNoActiveServices(
   const reason = `no service is active: ${describeNeededProfiles(merged)}`;
   if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
   printInfo(context, `warning: ${reason}. This removes the stack's services`);
+}
+
+/** A deployment removes a service whose profile is not active. Docker Compose would leave it running. */
+async function warnOfInactiveProfiles(context: CliContext, { stack, merged }: ComposeResult): Promise<void> {
+  if (stack.services.length === 0) return;
+  const client = await context.client();
+  for (const { name } of await client("GET /v1/services", { stack: stack.name })) {
+    const declaration = get(mapAt(merged, "services"), name.slice(stack.name.length + 1));
+    if (declaration === undefined || stack.services.some((service) => service.name === name)) continue;
+    const flag = `--profile ${profilesOf(declaration)[0]}`;
+    printInfo(context, `warning: this removes ${name}, because its profile is not active; ${flag} keeps it`);
+  }
+}
+
+/**
+ * Starts all the reads that the checks need, so that they take one round trip together. The list affects only speed.
+ * `context` must share its reads. Errors are left to the check that needs the answer.
+ */
+async function readAhead(context: CliContext, name: string, volumes: StackSpec["volumes"] = []): Promise<void> {
+  const client = await context.client();
+  void Promise.allSettled([
+    client("GET /v1/version"),
+    client("GET /v1/services", { stack: name }),
+    client("GET /v1/ingress"),
+    client("GET /v1/images"),
+    client("GET /v1/stacks/{name}/project", { name }),
+    client("GET /v1/stacks/{name}/local-paths", { name }),
+    client("GET /v1/stacks/{name}/unmounted-volumes", { name }),
+    client("GET /v1/volumes"),
+    ...volumes.flatMap(({ name: ref, folder }) => (folder ? client("GET /v1/volumes/{ref}/listing", { ref }) : [])),
+  ]);
 }

@@ -17,10 +17,11 @@ import {
   type ServiceMode,
   type ServiceSpec,
   type TaskTemplate,
+  type RuntimeOptions,
 } from "../../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../core/model/update-policy.ts";
 import { withExposedPorts } from "../../core/assignments/readiness-ports.ts";
-import type { SpecPart } from "../keys/row.ts";
+import type { SpecPart, KeyRow } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
@@ -38,9 +39,9 @@ import { readMounts, readTmpfs } from "./mounts.ts";
 import { comparePorts, readPorts } from "./ports.ts";
 import { mainServiceKeyOf, readAttachments, readNetworkMode } from "./networks.ts";
 import type { ComposeReader } from "./reader.ts";
-import { readRuntime } from "./runtime.ts";
 import type { ServiceContext } from "./service-context.ts";
 import { parsePortRange } from "./values.ts";
+import { readDeviceRequests } from "./device-requests.ts";
 
 const SERVICE_KEY_PATTERN = "services.*";
 
@@ -323,4 +324,16 @@ function checkExpose(reader: ComposeReader, node: ComposeNode | undefined, path:
   for (const text of reader.textList(node, path))
     if (parsePortRange(text.replace(/\/(tcp|udp)$/, "")) === undefined && node !== undefined)
       reader.reportProblem(node.at, path, `'${text}' is not a port or a range of them`);
+}
+
+/** Reads the engine's options, each as its key's row says. Only device requests come from two keys. */
+function readRuntime(
+  reader: ComposeReader,
+  rows: ReadonlyMap<string, KeyRow>,
+  service: MapNode,
+  path: string,
+): RuntimeOptions {
+  const options = readFields(reader, rows, "runtime", service, path);
+  const deviceRequests = readDeviceRequests(reader, service, path);
+  return { ...options, ...(deviceRequests === undefined ? {} : { deviceRequests }) };
 }

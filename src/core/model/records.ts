@@ -7,7 +7,6 @@ import type { IngressSpec, TrustedProxies } from "./ingress.ts";
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { StackInputs, StackProject, VersionSource } from "../../contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
-import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
 import type { JobRun, JobState } from "./job.ts";
@@ -820,3 +819,16 @@ export type DashboardSettings = { readonly host: string; readonly tls: Exclude<I
 
 /** A login link. Only the SHA-256 `digest` of its secret is stored, so nobody can log in with a database copy. */
 export type Invitation = { readonly digest: string; readonly expiresAtMs: WallMs };
+
+/**
+ * The former address of a task or service, or the subnet of a removed node. It is not reused while any node in the
+ * cluster may still have routes that contain it. Written by the code that releases the address, and deleted by the
+ * control loop. Key: the address or subnet.
+ */
+type QuarantinedAddress = {
+  readonly id: string;
+  /**
+   * The generation (version number) of the first routes without this address. Absent until the control loop sets it.
+   */
+  readonly generation?: number;
+};

@@ -4,9 +4,8 @@
 // compression by SSH would repeat the work for each. Pure.
 
 import { asId, idAfterStep, stepBetweenIds } from "../model/ids.ts";
-import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
+import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes, MeshRoutes } from "../model/routes.ts";
 import { MESH_SECTION_KEY } from "./cluster-routes.ts";
-import { describeMesh, type MeshChange, rebuildMesh } from "./mesh-changes.ts";
 
 type Sections = Routes["sections"];
 
@@ -51,6 +50,15 @@ type ContentChange =
 
 /** One new or changed section. */
 export type SectionChange = { readonly key: string; readonly hashPrefix: string } & ContentChange;
+
+/** The keys of nodes do not compress, so only new and changed nodes are sent. */
+type MeshChange = {
+  readonly fields: Omit<MeshRoutes, "nodes">;
+  /** The positions of removed and changed nodes in the previous list. */
+  readonly removed: readonly number[];
+  /** New and changed nodes. */
+  readonly added: readonly MeshNode[];
+};
 
 /** Describes the sections of `next` with these keys for a node that has `previous`. */
 export function describeChanges(
@@ -220,4 +228,21 @@ function rebuildAdded(
 
 function bySlot(a: FixedFields, b: FixedFields): number {
   return a.slot - b.slot || (a.taskId < b.taskId ? -1 : 1);
+}
+
+function describeMesh(before: MeshRoutes, { nodes, ...fields }: MeshRoutes): MeshChange {
+  const oldTexts = before.nodes.map((node) => JSON.stringify(node));
+  const newTexts = nodes.map((node) => JSON.stringify(node));
+  const keptTexts = new Set(oldTexts).intersection(new Set(newTexts));
+  return {
+    fields,
+    removed: oldTexts.flatMap((text, position) => (keptTexts.has(text) ? [] : [position])),
+    added: nodes.filter((_, position) => !keptTexts.has(newTexts[position] ?? "")),
+  };
+}
+
+function rebuildMesh(before: MeshRoutes, { fields, removed, added }: MeshChange): MeshRoutes {
+  const removedPositions = new Set(removed);
+  const kept = before.nodes.filter((_, position) => !removedPositions.has(position));
+  return { ...fields, nodes: [...kept, ...added].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1)) };
 }

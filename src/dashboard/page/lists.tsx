@@ -4,7 +4,6 @@ import type { VNode } from "preact";
 import type { EventView } from "../../contract/system.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { DialogActionButton } from "./dialog.tsx";
-import { EventLinks } from "./event-links.tsx";
 import { isAdmin, useQuery, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import {
@@ -17,9 +16,12 @@ import {
   type PageProps,
   LoadingOrFailure,
   RelativeTime,
+  href,
 } from "./components.tsx";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
+import type { TaskView } from "../../contract/tasks.ts";
+import { TaskLinks } from "./task-links.tsx";
 
 /** The maximum number of events or audit entries that the API returns in one request. */
 const MAX_ENTRIES = 1_000;
@@ -131,5 +133,27 @@ export function Audit(): VNode {
         />
       )}
     </>
+  );
+}
+
+/** Links an event to the logs that explain it. `task` is the event's subject, if that is a current task. */
+function EventLinks({ event, task }: { readonly event: EventView; readonly task: TaskView | undefined }): VNode {
+  const { type, subject, data: { service, attempt } = {} } = event;
+  if (type === "service.removed")
+    return (
+      <a class="button" href={href("logs", subject.name)} aria-label={`Logs of ${subject.name}`}>
+        Logs
+      </a>
+    );
+  if (type !== "task.failed" || typeof service !== "string" || typeof attempt !== "number" || attempt < 1)
+    return <TaskLinks task={task} />;
+  return (
+    <a
+      class="button"
+      href={href("logs", service, `${subject.id}.${attempt}`)}
+      aria-label={`Last lines of ${subject.name}, attempt ${attempt}`}
+    >
+      Last lines
+    </a>
   );
 }

@@ -7,11 +7,24 @@ import { UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
 import type { VolumeOperationName, VolumeOperationOutcome } from "../../../src/core/protocol/volume-operations.ts";
 import type { PassOptions } from "../../../src/core/protocol/volume-transfer-calls.ts";
-import { type OperationContext, PeerConnectionError, type VolumeOperationDeps } from "./operation.ts";
-import { VOLUME_OPERATIONS } from "./operations.ts";
+import {
+  type OperationContext,
+  PeerConnectionError,
+  type VolumeOperationDeps,
+  type VolumeOperation,
+} from "./operation.ts";
 import { observePrograms, writeWithBackpressure } from "./program.ts";
+import { createBackupOperations } from "./backup/operations.ts";
+import { TRANSFER_OPERATIONS } from "./transfer/operations.ts";
+import { holdMoment } from "./moment/held-moments.ts";
 
 const FRAME_BYTES = 256 * 1024;
+
+const VOLUME_OPERATIONS: { readonly [Name in VolumeOperationName]: VolumeOperation<Name> } = {
+  ...createBackupOperations(),
+  ...TRANSFER_OPERATIONS,
+  holdMoment,
+};
 
 /**
  * Runs until the operation ends. Throws `not_found` before the HTTP upgrade if the operation is unknown. The

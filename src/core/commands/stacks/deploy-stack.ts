@@ -28,7 +28,6 @@ import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withPreviousFiles } from "./previous-files.ts";
-import { removeNamedConfigs } from "./remove-configs.ts";
 import { checkStoredFolders, withStoredImage } from "../images.ts";
 import { checkRequestedSize } from "../limits.ts";
 import { withMissingItemsResolved } from "../restore.ts";
@@ -39,7 +38,7 @@ import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
 import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";
-import type { DeployContext } from "./deployment.ts";
+import { type DeployContext, addStep } from "./deployment.ts";
 import {
   deployService,
   servicesWithChangedTemplate,
@@ -59,6 +58,8 @@ import {
 } from "./deploy-volumes.ts";
 import { findKeptImage, keptImageWarnings } from "../../facts/rolled-back-images.ts";
 import { storeSecret } from "../secret-values.ts";
+import { namedConfigsOf } from "../../model/named-config.ts";
+import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../configs.ts";
 
 export type DeployResult = {
   readonly stack: string;
@@ -327,4 +328,20 @@ export function removeStack(input: {
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
     return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
   };
+}
+
+/** `docker stack deploy` creates named configs. One stays if a service of another stack mounts it. */
+function removeNamedConfigs(deploy: DeployContext): void {
+  const { state, stack, changeSet } = deploy;
+  const configs = namedConfigsOf(state);
+  const removed = configs.filter(
+    (config) => config.stack === stack && servicesUsingConfig(state, config).every((user) => user.stack === stack),
+  );
+  if (removed.length === 0) return;
+  const remaining = configs.filter((config) => !removed.includes(config));
+  storeConfigs(state, changeSet, remaining);
+  for (const config of removed) {
+    addStep(deploy, "remove", "config", config.name, "", "config.removed");
+    addConfigEvent(changeSet, config, "removed");
+  }
 }
