@@ -2,7 +2,7 @@
 // contract is the lowest layer: every module may import its types, but only the API may import its schemas, because
 // loading them takes longer than running a command. No files import each other in a cycle, not even for types.
 
-import { dirname, join, normalize } from "node:path";
+import { importsOf } from "./imports.ts";
 import type { Source } from "./sources.ts";
 
 const BELOW_PORTS = ["core", "core/model"];
@@ -94,10 +94,6 @@ const PURE_MODULES = new Set(["core", "core/model"]);
 /** Files in the project root that every module may import. */
 const COMMON = new Set(["package.json"]);
 
-/** Matches type-only imports and exports, which load nothing at runtime. */
-const TYPES = /^(?:import|export) type\s[^"';]*\sfrom\s+"[^"]+"/gm;
-const IMPORT = /(?:^(?:import|export)\s[^"';]*\bfrom\s*|^import\s+|\bimport\(\s*)["']([^"']+)["']/gm;
-
 /** Returns the module of a path relative to the project root, or undefined if the path is in no module. */
 export function moduleOf(path: string): string | undefined {
   const [top, second = "", third = ""] = path.split("/");
@@ -114,18 +110,21 @@ export function violations({ path, text }: Source): readonly string[] {
   if (module === undefined || module === "migrations") return [];
   const allowed = IMPORT_RULES[module];
   if (allowed === undefined) return [`${path}: the module ${module} is not on the plan (test/tidy/import-rules.ts)`];
-  const loaded = new Set([...text.replaceAll(TYPES, "").matchAll(IMPORT)].map(([, specifier]) => specifier));
-  return [...text.matchAll(IMPORT)].flatMap(([, specifier = ""]) => {
+  return importsOf({ path, text }).flatMap(({ specifier, target, isTypeOnly }) => {
     if (path === CONSTANTS) return [`${path} imports ${specifier}: everybody loads it, so it loads nothing`];
-    if (!loaded.has(specifier) && moduleOf(normalize(join(dirname(path), specifier))) === "contract") return [];
-    const reason = violationOf(path, module, allowed, specifier);
+    if (isTypeOnly && moduleOf(target ?? "") === "contract") return [];
+    const reason = violationOf(path, module, allowed, target);
     return reason === undefined ? [] : [`${path} imports ${specifier}: ${reason}`];
   });
 }
 
-function violationOf(path: string, module: string, allowed: readonly string[], specifier: string): string | undefined {
-  if (!specifier.startsWith(".")) return PURE_MODULES.has(module) ? `${module} is pure and uses no package` : undefined;
-  const target = normalize(join(dirname(path), specifier));
+function violationOf(
+  path: string,
+  module: string,
+  allowed: readonly string[],
+  target: string | undefined,
+): string | undefined {
+  if (target === undefined) return PURE_MODULES.has(module) ? `${module} is pure and uses no package` : undefined;
   if (COMMON.has(target) || target === CONSTANTS) return undefined;
   if (module === "docker-api" && target === PRIVATE_SOCKET) return undefined;
   if (["ssh", "workers/agent"].includes(module) && target === HAS_ROUTE) return undefined;
@@ -157,8 +156,8 @@ export function importCycles(files: readonly Source[]): readonly string[] {
     if (chain.includes(path)) return [[...chain.slice(chain.indexOf(path)), path].join(" -> ")];
     const text = unvisited.get(path) ?? "";
     unvisited.delete(path);
-    return [...text.matchAll(IMPORT)].flatMap(([, specifier = ""]) =>
-      visit(join(dirname(path), specifier), [...chain, path]),
+    return importsOf({ path, text }).flatMap(({ target }) =>
+      target === undefined ? [] : visit(target, [...chain, path]),
     );
   };
   return files.flatMap(({ path }) => visit(path, []));

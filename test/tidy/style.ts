@@ -142,7 +142,7 @@ export const RULES: readonly Rule[] = [
     /^export default\b/,
     (path) => isCode(path) && !/^test\/(config|released\/[\d.]+\/project)\//.test(path),
   ),
-  never("imports with the file's ending", /from "\.[^"]*(?<!\.(tsx?|mjs|sql|sh|pl|zsh|fish|json|md))"/),
+  never("imports with the file's ending", /from "[.#][^"]*(?<!\.(tsx?|mjs|sql|sh|pl|zsh|fish|json|md))"/),
   never("makes no HTML of text", /innerHTML|outerHTML|insertAdjacentHTML/i, (path) =>
     path.startsWith("src/dashboard/"),
   ),
