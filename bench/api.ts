@@ -4,7 +4,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "../test/lab/cluster.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
 import { median, percentile, type Row } from "./statistics.ts";
 
 const PER_SECOND = 50;

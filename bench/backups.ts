@@ -2,17 +2,11 @@
 // files, and the speed of a first backup beside restic by hand.
 
 import { statfs } from "node:fs/promises";
-import type { VolumeView } from "../src/contract/volumes.ts";
-import { quoteArgv } from "../src/ssh/quote.ts";
-import type { Cluster } from "../test/lab/cluster.ts";
-import {
-  type Database,
-  databaseService,
-  POSTGRES,
-  pushDatabaseImage,
-  SQLITE,
-} from "../test/lab/databases/databases.ts";
-import { LabStack } from "../test/lab/stack.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { quoteArgv } from "#ssh/quote.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
+import { type Database, databaseService, POSTGRES, pushDatabaseImage, SQLITE } from "#test/lab/databases/databases.ts";
+import { LabStack } from "#test/lab/stack.ts";
 import { formatWithRange, median, type Row } from "./statistics.ts";
 
 const REPOSITORIES = "/var/lib/docker/repositories";

@@ -1,7 +1,7 @@
 // Lists the benchmarks by their names.
 
-import { type Cluster, startCluster } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
+import { type Cluster, startCluster } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
 import { measureApi } from "./api.ts";
 import { measureBlobs } from "./blobs.ts";
 import { measureCompose } from "./compose.ts";

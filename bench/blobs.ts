@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "../test/lab/cluster.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 /** In each direction. */

@@ -5,9 +5,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
-import { hashBytes, readDiskFile } from "../src/cli/compose-disk.ts";
-import { createNextRunCalculator } from "../src/system/calendar.ts";
-import { loadStack } from "../src/compose/load.ts";
+import { hashBytes, readDiskFile } from "#cli/compose-disk.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import { loadStack } from "#compose/load.ts";
 
 const [directory = ".", services = "0", only] = process.argv.slice(2);
 

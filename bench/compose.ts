@@ -4,7 +4,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { runOrThrow } from "../test/lab/run-command.ts";
+import { runOrThrow } from "#test/lab/run-command.ts";
 import { median, type Row } from "./statistics.ts";
 
 const SERVICES = 500;

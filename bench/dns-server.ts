@@ -1,13 +1,13 @@
 // Runs the agent's DNS server in a separate process for the DNS benchmark. It serves 1,000 services with three tasks
 // each to one client on loopback.
 
-import { createSystemClock } from "../src/system/clock.ts";
-import { asId } from "../src/core/model/ids.ts";
-import type { ServiceRoutes } from "../src/core/model/routes.ts";
-import { Forwarder } from "../workers/agent/network/dns/forwarder.ts";
-import { listen } from "../workers/agent/network/dns/name-server.ts";
-import { Responder } from "../workers/agent/network/dns/respond.ts";
-import { Zone } from "../workers/agent/network/dns/zone.ts";
+import { createSystemClock } from "#system/clock.ts";
+import { asId } from "#core/model/ids.ts";
+import type { ServiceRoutes } from "#core/model/routes.ts";
+import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
+import { listen } from "#workers/agent/network/dns/name-server.ts";
+import { Responder } from "#workers/agent/network/dns/respond.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
 
 const [host = "127.0.0.1", port = "0", count = "1000"] = process.argv.slice(2);
 

@@ -1,8 +1,8 @@
 // Calls the Docker engines of lab hosts directly through their sockets. Benchmarks use this to measure baselines and to
 // check independently of davit which containers run.
 
-import { waitUntil } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
+import { waitUntil } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
 
 /** An engine can report an event before its list of containers shows the change, so the list is then read once more. */
 const RECHECK_MS = 25;

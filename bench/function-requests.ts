@@ -4,9 +4,9 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "../test/lab/cluster.ts";
-import { runOrThrow } from "../test/lab/run-command.ts";
-import { LabStack } from "../test/lab/stack.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
+import { runOrThrow } from "#test/lab/run-command.ts";
+import { LabStack } from "#test/lab/stack.ts";
 import { pushBunImage } from "./functions.ts";
 import { installWrk } from "./ingress.ts";
 import { median, type Row } from "./statistics.ts";

@@ -5,10 +5,10 @@
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "../test/lab/cluster.ts";
-import { runOrThrow } from "../test/lab/run-command.ts";
-import { LabStack } from "../test/lab/stack.ts";
-import { parseLibraryPaths } from "../workers/agent/engine/function-engine.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
+import { runOrThrow } from "#test/lab/run-command.ts";
+import { LabStack } from "#test/lab/stack.ts";
+import { parseLibraryPaths } from "#workers/agent/engine/function-engine.ts";
 import { DirectEngine } from "./engine.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 

@@ -3,10 +3,10 @@
 
 import { mkdtempSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
-import { condaProgram } from "../test/lab/conda-programs.ts";
-import type { Lab } from "../test/lab/lab.ts";
-import { runOrThrow, runCommand } from "../test/lab/run-command.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
+import { condaProgram } from "#test/lab/conda-programs.ts";
+import type { Lab } from "#test/lab/lab.ts";
+import { runOrThrow, runCommand } from "#test/lab/run-command.ts";
 import { median, type Row } from "./statistics.ts";
 
 const HOST = "bench.test";

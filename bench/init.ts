@@ -3,10 +3,10 @@
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { BINARY, cleanLab } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
-import { allowOnlySudoUser, type Laptop, openLaptop } from "../test/lab/laptop.ts";
-import { runOrThrow } from "../test/lab/run-command.ts";
+import { BINARY, cleanLab } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
+import { allowOnlySudoUser, type Laptop, openLaptop } from "#test/lab/laptop.ts";
+import { runOrThrow } from "#test/lab/run-command.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const MAX_RATIO = 1.1;

@@ -1,9 +1,9 @@
 // Measures how long `davit node add` takes for one bare host. The baseline is a manual installation of the same
 // packages on another host. The two alternate.
 
-import type { CoordinatorProcess } from "../test/lab/cluster.ts";
-import { joinNodes } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
+import type { CoordinatorProcess } from "#test/lab/cluster.ts";
+import { joinNodes } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const MAX_RATIO = 1.2;

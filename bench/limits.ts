@@ -5,9 +5,9 @@
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { PortSpec, ServiceSpec, StackSpec } from "../src/core/model/service-spec.ts";
-import { serviceOf, stackOf, volumeOf } from "../test/fakes/stacks.ts";
-import { BINARY, CoordinatorProcess } from "../test/lab/cluster.ts";
+import type { PortSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import { BINARY, CoordinatorProcess } from "#test/lab/cluster.ts";
 import type { Row } from "./statistics.ts";
 
 const MIB = 1024 * 1024;

@@ -1,7 +1,7 @@
 // Measures how long `davit logs --grep` takes for 100 MB of logs that a node keeps of removed containers. The baseline
 // is `zgrep` on the same files, timed on the node.
 
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const CONTAINERS = 5;

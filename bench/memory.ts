@@ -1,9 +1,9 @@
 // Measures the memory of coordinator, agent and proxy on one idle host that serves one site. It adds up their
 // proportional set sizes (PSS), so the pages that they share count once.
 
-import { cleanLab } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
-import { allowOnlySudoUser, openLaptop } from "../test/lab/laptop.ts";
+import { cleanLab } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
+import { allowOnlySudoUser, openLaptop } from "#test/lab/laptop.ts";
 import type { Row } from "./statistics.ts";
 
 const HOST = "n1";

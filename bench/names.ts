@@ -5,8 +5,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { waitUntil } from "../test/lab/cluster.ts";
-import { runOrThrow, runCommand } from "../test/lab/run-command.ts";
+import { waitUntil } from "#test/lab/cluster.ts";
+import { runOrThrow, runCommand } from "#test/lab/run-command.ts";
 import { median, percentile, type Row } from "./statistics.ts";
 
 const NAMES = 1_000;

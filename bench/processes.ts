@@ -2,7 +2,7 @@
 // measures the programs that they start, their wake-ups, and the traffic on the node's link. Reads the values from /proc.
 
 import { readFileSync } from "node:fs";
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
 import { median, type Row } from "./statistics.ts";
 
 /** With three runs, the windows include the agent's checks that run every five minutes. */

@@ -2,7 +2,7 @@
 // machine. Unlike the elapsed time, it changes little with other load. Reads the values from /proc.
 
 import { readFileSync } from "node:fs";
-import type { Cluster } from "../test/lab/cluster.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
 
 /** /proc/PID/stat counts in hundredths of a second. */
 const MS_PER_TICK = 10;

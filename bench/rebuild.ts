@@ -2,7 +2,7 @@
 // Docker Compose on the developer's machine, plus one `docker save`.
 
 import { randomFillSync } from "node:crypto";
-import type { Lab } from "../test/lab/lab.ts";
+import type { Lab } from "#test/lab/lab.ts";
 import { formatWithRange, median, type Row, seconds } from "./statistics.ts";
 import { openWorkstation, type Workstation } from "./workstation.ts";
 

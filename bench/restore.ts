@@ -3,8 +3,8 @@
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
-import { LabStack } from "../test/lab/stack.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
+import { LabStack } from "#test/lab/stack.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const MAX_MS = 5_000;

@@ -1,7 +1,7 @@
 // Counts the round trips of the daily commands from a developer's machine. Each command runs with two delays on that
 // machine's link. The difference of its times, divided by that of the delays, is the count, with TCP's own round trips.
 
-import type { Lab } from "../test/lab/lab.ts";
+import type { Lab } from "#test/lab/lab.ts";
 import type { Row } from "./statistics.ts";
 import { openWorkstation, type Workstation } from "./workstation.ts";
 

@@ -2,9 +2,9 @@
 // 1 and polls the published port on each node. The container reports the time of its first request, and all lab hosts
 // share one clock.
 
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
-import { pushTalker } from "../test/lab/talker-image.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
+import { pushTalker } from "#test/lab/talker-image.ts";
 import { median, percentile, type Row } from "./statistics.ts";
 
 const PORT = 8_080;

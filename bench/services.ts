@@ -1,8 +1,8 @@
 // Measures how long davit takes to start 30 replicas, compared with starting them directly on the engines. Also
 // measures how long it takes to reschedule the tasks of a crashed or partitioned host.
 
-import { type Cluster, startCluster, waitUntil } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
+import { type Cluster, startCluster, waitUntil } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
 import { DirectEngine, runMany, untilRunning } from "./engine.ts";
 import { PARTS, type ProcessorMs, withProcessorTime } from "./processor-time.ts";
 import { median, type Row, seconds } from "./statistics.ts";

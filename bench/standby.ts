@@ -1,9 +1,9 @@
 // Measures what a standby adds to a change: `davit service scale --detach`, and its commit alone. The same cluster is
 // measured without and with a standby in turns.
 
-import type { Lab } from "../test/lab/lab.ts";
-import { type PairCluster, startPairCluster } from "../test/lab/pair-cluster.ts";
-import { LabStack } from "../test/lab/stack.ts";
+import type { Lab } from "#test/lab/lab.ts";
+import { type PairCluster, startPairCluster } from "#test/lab/pair-cluster.ts";
+import { LabStack } from "#test/lab/stack.ts";
 import { median, type Row } from "./statistics.ts";
 
 const MAX_RATIO = 1.5;

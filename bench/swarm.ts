@@ -2,8 +2,8 @@
 // reschedule the tasks of a dead host. The baseline (`floor`) starts the same containers through the Docker API with
 // the same concurrency.
 
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
 import { DirectEngine, runMany, untilRunning } from "./engine.ts";
 import { formatWithRange, median, type Row } from "./statistics.ts";
 

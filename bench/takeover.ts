@@ -1,9 +1,9 @@
 // Cuts the power of the leader's host, in davit with a standby and in Docker Swarm with three managers. Measures the time
 // until the API accepts a write again, and until the host's tasks run on the other two.
 
-import { cleanLab, waitUntil } from "../test/lab/cluster.ts";
-import type { Lab } from "../test/lab/lab.ts";
-import { startPairCluster } from "../test/lab/pair-cluster.ts";
+import { cleanLab, waitUntil } from "#test/lab/cluster.ts";
+import type { Lab } from "#test/lab/lab.ts";
+import { startPairCluster } from "#test/lab/pair-cluster.ts";
 import { DirectEngine, untilRunning } from "./engine.ts";
 import { formatWithRange, median, type Row } from "./statistics.ts";
 

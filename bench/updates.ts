@@ -1,8 +1,8 @@
 // Measures how long visitors wait while a SQLite server is updated, rolled back and moved. The baseline is the time in
 // which the engine alone stops the same program and starts it again, until it answers.
 
-import type { Cluster } from "../test/lab/cluster.ts";
-import { pushNotes, Site } from "../test/lab/updates/site.ts";
+import type { Cluster } from "#test/lab/cluster.ts";
+import { pushNotes, Site } from "#test/lab/updates/site.ts";
 import { formatWithRange, median, type Row } from "./statistics.ts";
 
 const MAX_OVERHEAD_MS = 2_000;

@@ -3,9 +3,9 @@
 
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { VolumeView } from "../src/contract/volumes.ts";
-import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
-import { fetchPage, LabStack } from "../test/lab/stack.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
+import { fetchPage, LabStack } from "#test/lab/stack.ts";
 import { median, type Row } from "./statistics.ts";
 
 const PORT = 8_090;

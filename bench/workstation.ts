@@ -3,11 +3,11 @@
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { BINARY, cleanLab } from "../test/lab/cluster.ts";
-import { condaProgram } from "../test/lab/conda-programs.ts";
-import type { HostKind, Lab } from "../test/lab/lab.ts";
-import { allowOnlySudoUser } from "../test/lab/laptop.ts";
-import { runOrThrow } from "../test/lab/run-command.ts";
+import { BINARY, cleanLab } from "#test/lab/cluster.ts";
+import { condaProgram } from "#test/lab/conda-programs.ts";
+import type { HostKind, Lab } from "#test/lab/lab.ts";
+import { allowOnlySudoUser } from "#test/lab/laptop.ts";
+import { runOrThrow } from "#test/lab/run-command.ts";
 
 const NODES = ["n1", "n2", "n3"] as const;
 const HOST = "n4";

@@ -10,7 +10,7 @@ import { isBuiltin } from "node:module";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { type Assets, bundlePage } from "../src/dashboard/assets.ts";
+import { type Assets, bundlePage } from "#dashboard/assets.ts";
 import pinned from "./bun-runtimes.json" with { type: "json" };
 import { renderLicenses } from "./licenses.ts";
 

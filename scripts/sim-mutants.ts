@@ -5,8 +5,8 @@
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { MUTANTS } from "../test/sim/mutants/mutants.ts";
-import type { Mutant } from "../test/sim/mutants/mutant.ts";
+import { MUTANTS } from "#test/sim/mutants/mutants.ts";
+import type { Mutant } from "#test/sim/mutants/mutant.ts";
 import {
   batchesOf,
   findVerdict,
@@ -14,8 +14,8 @@ import {
   type Search,
   type SweepResult,
   type Verdict,
-} from "../test/sim/mutants/verdict.ts";
-import { readSweep } from "../test/sim/sweep.ts";
+} from "#test/sim/mutants/verdict.ts";
+import { readSweep } from "#test/sim/sweep.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 /** A seed normally takes seconds. One that takes this long is in an endless loop. */

@@ -3,7 +3,7 @@
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { type ScaleResult, SCALE_PHASES, type ReadLatencies } from "../test/sim/scale/messages.ts";
+import { type ScaleResult, SCALE_PHASES, type ReadLatencies } from "#test/sim/scale/messages.ts";
 
 const { values } = parseArgs({
   options: {

@@ -7,13 +7,13 @@
 
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
-import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
-import { SITE_FAULTS } from "../test/sim/sites/site-workload.ts";
-import { ACTION_NAMES } from "../test/sim/volumes/data-operator.ts";
-import { FAULTS } from "../test/sim/workload/faults.ts";
-import { COMMAND_NAMES } from "../test/sim/workload/operator.ts";
-import { PAIR_FAULTS } from "../test/sim/workload/pair-faults.ts";
-import { SERVICE_TRAITS } from "../test/sim/workload/services.ts";
+import { runSeed, type RunOptions } from "#test/sim/run-seed.ts";
+import { SITE_FAULTS } from "#test/sim/sites/site-workload.ts";
+import { ACTION_NAMES } from "#test/sim/volumes/data-operator.ts";
+import { FAULTS } from "#test/sim/workload/faults.ts";
+import { COMMAND_NAMES } from "#test/sim/workload/operator.ts";
+import { PAIR_FAULTS } from "#test/sim/workload/pair-faults.ts";
+import { SERVICE_TRAITS } from "#test/sim/workload/services.ts";
 import {
   addSeed,
   addSweep,
@@ -24,8 +24,8 @@ import {
   renderSweep,
   renderUses,
   unusedChecks,
-} from "../test/sim/sweep.ts";
-import type { Sweep } from "../test/sim/sweep.ts";
+} from "#test/sim/sweep.ts";
+import type { Sweep } from "#test/sim/sweep.ts";
 
 const DEFAULT_SEEDS = 100;
 /**

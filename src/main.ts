@@ -5,43 +5,43 @@ import process from "node:process";
 
 /** The coordinator code that the CLI needs, loaded on demand. */
 const coordinatorLoaders = {
-  restorer: async () => (await import("./coordinator/main.ts")).createDataRestorer(),
-  upCommandHelp: async () => (await import("./coordinator/options.ts")).UP_HELP,
+  restorer: async () => (await import("#coordinator/main.ts")).createDataRestorer(),
+  upCommandHelp: async () => (await import("#coordinator/options.ts")).UP_HELP,
 };
 
 async function main(argv: readonly string[]): Promise<number> {
   switch (argv[0]) {
     case "up": {
-      const { limitHeapGrowth } = await import("./coordinator/heap-growth.ts");
+      const { limitHeapGrowth } = await import("#coordinator/heap-growth.ts");
       limitHeapGrowth();
-      const { runCoordinator } = await import("./coordinator/main.ts");
+      const { runCoordinator } = await import("#coordinator/main.ts");
       return await runCoordinator(argv.slice(1), async (node, dataDir) => {
-        const { runRestore } = await import("./cli/main.ts");
+        const { runRestore } = await import("#cli/main.ts");
         return await runRestore(node, dataDir, coordinatorLoaders);
       });
     }
     case "agent": {
-      const { runAgent } = await import("../workers/agent/main.ts");
+      const { runAgent } = await import("#workers/agent/main.ts");
       return await runAgent(argv.slice(1));
     }
     case "run-function": {
-      const { runFunction } = await import("../workers/agent/function/main.ts");
+      const { runFunction } = await import("#workers/agent/function/main.ts");
       return await runFunction(argv.slice(1));
     }
     case "log-helper": {
-      const { runLogHelper } = await import("../workers/agent/logs/main.ts");
+      const { runLogHelper } = await import("#workers/agent/logs/main.ts");
       return await runLogHelper();
     }
     case "copy-helper": {
-      const { runCopyHelper } = await import("../workers/agent/copy/main.ts");
+      const { runCopyHelper } = await import("#workers/agent/copy/main.ts");
       return await runCopyHelper(argv.slice(1));
     }
     case "match-lines": {
-      const { runLineMatcher } = await import("./coordinator/logs/line-matcher.ts");
+      const { runLineMatcher } = await import("#coordinator/logs/line-matcher.ts");
       return await runLineMatcher();
     }
     default: {
-      const { runCli } = await import("./cli/main.ts");
+      const { runCli } = await import("#cli/main.ts");
       return await runCli(argv, coordinatorLoaders);
     }
   }

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { runtimeVersion } from "../src/core/model/function.ts";
+import { runtimeVersion } from "#core/model/function.ts";
 import { sources } from "./tidy/sources.ts";
 
 /** The runtime's folder, and the rules that it shares with the command line. */

@@ -1,14 +1,14 @@
 // Streams the access log of a service's ingress routes, merged from all nodes that serve them. Without `follow` the lines are sorted by
 // time; with it they are sent as they arrive. An unreachable node is reported as a `note` event.
 
-import { isOfflineEdgeNode, nodesAroundTasks } from "../core/facts/nodes.ts";
-import { reasonOf } from "../core/model/errors.ts";
-import type { Node, Service } from "../core/model/records.ts";
-import { versionKey } from "../core/model/world.ts";
+import { isOfflineEdgeNode, nodesAroundTasks } from "#core/facts/nodes.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Node, Service } from "#core/model/records.ts";
+import { versionKey } from "#core/model/world.ts";
 import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
-import type { LogQuery } from "../contract/tasks.ts";
+import type { LogQuery } from "#contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 
 /**

@@ -1,19 +1,19 @@
 // Handles the API endpoints for user tokens and registry logins, and builds their views (the JSON form in responses).
 
-import { issueUserToken } from "../auth/user-tokens.ts";
-import type { CommandContext } from "../core/commands/command.ts";
-import { ifUnchanged } from "../core/commands/if-match.ts";
-import { putRegistryLogin, parseRegistryHost, removeRegistryLogin } from "../core/commands/registries.ts";
-import { createToken, resolveToken, revokeToken } from "../core/commands/tokens.ts";
-import { compareBy } from "../core/model/compare.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { UserToken } from "../core/model/records.ts";
-import type { RegistryView, TokenView } from "../contract/access.ts";
-import type { RegistryLogin } from "../core/model/registry-login.ts";
-import { findCluster, type State } from "../core/model/world.ts";
+import { issueUserToken } from "#auth/user-tokens.ts";
+import type { CommandContext } from "#core/commands/command.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { putRegistryLogin, parseRegistryHost, removeRegistryLogin } from "#core/commands/registries.ts";
+import { createToken, resolveToken, revokeToken } from "#core/commands/tokens.ts";
+import { compareBy } from "#core/model/compare.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { UserToken } from "#core/model/records.ts";
+import type { RegistryView, TokenView } from "#contract/access.ts";
+import type { RegistryLogin } from "#core/model/registry-login.ts";
+import { findCluster, type State } from "#core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
-import type * as contract from "../contract/access.ts";
+import type * as contract from "#contract/access.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
 

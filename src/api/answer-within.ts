@@ -1,6 +1,6 @@
 // Limits how long a request waits for one node, so that a node whose link is down does not fail the whole request.
 
-import type { Clock } from "../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** Resolves with `fallback` if the answer has not come in time. */
 export function answerWithin<Answer>(

@@ -4,11 +4,11 @@
 import { unescape } from "node:querystring";
 import { OpenAPIHono } from "@hono/zod-openapi";
 import packageJson from "../../package.json" with { type: "json" };
-import { scopesOfToken } from "../auth/roles.ts";
-import { UserTokenCache, invalidTokenError } from "../auth/user-tokens.ts";
-import { type Contract, ENDPOINTS } from "../contract/api.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { findCluster } from "../core/model/world.ts";
+import { scopesOfToken } from "#auth/roles.ts";
+import { UserTokenCache, invalidTokenError } from "#auth/user-tokens.ts";
+import { type Contract, ENDPOINTS } from "#contract/api.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { findCluster } from "#core/model/world.ts";
 import { accessHandlers } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { bindEndpoint, type Handlers } from "./bind.ts";
@@ -50,7 +50,7 @@ import { volumeHandlers } from "./volumes/volumes.ts";
 import { watchHandlers } from "./watch.ts";
 import { ipv6Handlers } from "./ipv6.ts";
 import { logRetentionHandlers } from "./logs/log-retention.ts";
-import { PERSON_HEADER } from "../contract/constants.ts";
+import { PERSON_HEADER } from "#contract/constants.ts";
 import { UploadSpace } from "./upload-space.ts";
 
 const SOCKET_OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };

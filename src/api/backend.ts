@@ -1,26 +1,26 @@
 // Defines the interface through which the HTTP API uses the coordinator: read the cluster state, commit commands, read
 // events and the audit log, and call nodes. src/coordinator/backend.ts implements it.
 
-import type { PortSpec } from "../core/model/service-spec.ts";
+import type { PortSpec } from "#core/model/service-spec.ts";
 import type { Duplex } from "node:stream";
-import type { ControllerStatus } from "../contract/controllers.ts";
-import type { DashboardView } from "../contract/dashboard.ts";
+import type { ControllerStatus } from "#contract/controllers.ts";
+import type { DashboardView } from "#contract/dashboard.ts";
 import type {
   InvitationRequest,
   InvitationView,
   JoinProgress,
   JoinRequest,
   NodeUpgradeRequest,
-} from "../contract/nodes.ts";
-import type { RecoveryView } from "../contract/system.ts";
-import type { CoordinatorPause } from "../core/lease/acceptance.ts";
-import type { ValidatedCertificate } from "../core/commands/certificates.ts";
-import type { Command } from "../core/commands/command.ts";
-import type { PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
-import type { PackedBackup } from "../core/model/backup.ts";
-import type { ConnectionFailure } from "../core/model/errors.ts";
-import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
-import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
+} from "#contract/nodes.ts";
+import type { RecoveryView } from "#contract/system.ts";
+import type { CoordinatorPause } from "#core/lease/acceptance.ts";
+import type { ValidatedCertificate } from "#core/commands/certificates.ts";
+import type { Command } from "#core/commands/command.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import type { PackedBackup } from "#core/model/backup.ts";
+import type { ConnectionFailure } from "#core/model/errors.ts";
+import type { NodeId, TaskId, TokenId } from "#core/model/ids.ts";
+import type { NodeTrafficStats } from "#core/model/traffic-stats.ts";
 import type {
   AuditDraft,
   AuditEntry,
@@ -29,32 +29,27 @@ import type {
   SshAddress,
   Volume,
   CurrentListener,
-} from "../core/model/records.ts";
-import type { SecretValue } from "../core/model/secret.ts";
-import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
-import type { DeletePreviousOptions, ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
-import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
-import type { World } from "../core/model/world.ts";
-import type { StorageStatus } from "../core/problems/coordinator.ts";
-import type { TaskStreamRequest } from "../core/protocol/task-streams.ts";
+} from "#core/model/records.ts";
+import type { SecretValue } from "#core/model/secret.ts";
+import type { BackupSource, Snapshot } from "#core/model/volume-backup.ts";
+import type { DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
+import type { VolumeTransfer } from "#core/model/volume-transfer.ts";
+import type { World } from "#core/model/world.ts";
+import type { StorageStatus } from "#core/problems/coordinator.ts";
+import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import type {
   CheckLoginRequest,
   LoginCheck,
   InspectImageRequest,
   InspectImageResponse,
   ResolveImageResponse,
-} from "../core/protocol/image-calls.ts";
+} from "#core/protocol/image-calls.ts";
 import type { NotificationBackend } from "./notification-backend.ts";
 import type { StandbyBackend } from "./standby-backend.ts";
 import type { UsageBackend } from "./usage-backend.ts";
-import type { BlobStore } from "../images/blob-store.ts";
-import type {
-  ListLogsRequest,
-  ListLogsResponse,
-  ReadLogsMessage,
-  ReadLogsRequest,
-} from "../core/protocol/log-calls.ts";
-import type { ListedFile } from "../core/volumes/folder-changes.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import type { ListLogsRequest, ListLogsResponse, ReadLogsMessage, ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import type { ListedFile } from "#core/volumes/folder-changes.ts";
 
 export type MutationResult<Result> = {
   readonly result: Result;

@@ -3,13 +3,13 @@
 
 import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
-import type { Access, AnyEndpoint, ParamsOf } from "../contract/endpoint.ts";
-import type { Infer } from "../contract/infer.ts";
-import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "../auth/roles.ts";
-import { truncateAuditEntry, type Command, withAudit } from "../core/commands/command.ts";
-import type { IfMatch } from "../core/commands/change-set.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { otherStackError } from "../core/model/stack-name.ts";
+import type { Access, AnyEndpoint, ParamsOf } from "#contract/endpoint.ts";
+import type { Infer } from "#contract/infer.ts";
+import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "#auth/roles.ts";
+import { truncateAuditEntry, type Command, withAudit } from "#core/commands/command.ts";
+import type { IfMatch } from "#core/commands/change-set.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { otherStackError } from "#core/model/stack-name.ts";
 import type { MutationResult } from "./backend.ts";
 import { confinedRefusalOf, type Refusal } from "./confined/endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";

@@ -1,9 +1,9 @@
 // Builds the views of certificates.
 
-import type { CertificateView } from "../contract/ingress.ts";
-import { renewalAt } from "../core/ingress/plan-certificates.ts";
-import { type Certificate, listedCertificates } from "../core/model/certificate.ts";
-import { optionalField } from "../core/model/optional-field.ts";
+import type { CertificateView } from "#contract/ingress.ts";
+import { renewalAt } from "#core/ingress/plan-certificates.ts";
+import { type Certificate, listedCertificates } from "#core/model/certificate.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import type { ViewDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
 

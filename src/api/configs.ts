@@ -1,12 +1,12 @@
 // Handles the API endpoints for named configs and builds their views.
 
-import { isAllowed } from "../auth/roles.ts";
-import type * as contract from "../contract/configs.ts";
-import { putConfig, removeConfig, servicesUsingConfig } from "../core/commands/configs.ts";
-import { findByNameOrId } from "../core/commands/resolve.ts";
-import { type NamedConfig, namedConfigsOf } from "../core/model/named-config.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { State } from "../core/model/world.ts";
+import { isAllowed } from "#auth/roles.ts";
+import type * as contract from "#contract/configs.ts";
+import { putConfig, removeConfig, servicesUsingConfig } from "#core/commands/configs.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { type NamedConfig, namedConfigsOf } from "#core/model/named-config.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { State } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";

@@ -1,7 +1,7 @@
 // Defines the types of the request context: the caller, and the transport on which the request arrived.
 
 import type { Context } from "hono";
-import type { TokenId } from "../core/model/ids.ts";
+import type { TokenId } from "#core/model/ids.ts";
 import type { SocketHandlers } from "./websocket.ts";
 
 /** The caller of a request: the owner of the Unix socket, or a token. */

@@ -1,9 +1,9 @@
 // Gives a deployment the ports that are in use now. Nodes report theirs only twice a minute, and whoever moves from
 // Docker Compose deploys right after stopping the old containers.
 
-import type { Command, CommandContext } from "../core/commands/command.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { ServiceSpec } from "../core/model/service-spec.ts";
+import type { Command, CommandContext } from "#core/commands/command.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
 import type { Backend } from "./backend.ts";
 
 /** A dry run only warns of a container's port, so that the plan can be read while the old application still runs. */

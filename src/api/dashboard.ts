@@ -1,13 +1,13 @@
 // Handles the API endpoints that publish the dashboard through the ingress, and that create invitation links to it.
 
 import { createHash, randomBytes } from "node:crypto";
-import type * as contract from "../contract/dashboard.ts";
-import { mainSiteNodes } from "../core/facts/sites.ts";
-import { createInvitation } from "../core/commands/dashboard-logins.ts";
-import { disableDashboard, enableDashboard } from "../core/commands/dashboard.ts";
-import { dashboardOf } from "../core/model/dashboard.ts";
-import { certificateName } from "../core/model/ingress.ts";
-import { optionalField } from "../core/model/optional-field.ts";
+import type * as contract from "#contract/dashboard.ts";
+import { mainSiteNodes } from "#core/facts/sites.ts";
+import { createInvitation } from "#core/commands/dashboard-logins.ts";
+import { disableDashboard, enableDashboard } from "#core/commands/dashboard.ts";
+import { dashboardOf } from "#core/model/dashboard.ts";
+import { certificateName } from "#core/model/ingress.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { tokenView } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate } from "./bind.ts";

@@ -8,29 +8,29 @@ import {
   unpinnedLine,
   type FolderTie,
   folderPinsOf,
-} from "../core/facts/host-folders.ts";
-import { volumeNames } from "../core/facts/per-replica-volumes.ts";
-import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "../core/facts/copies.ts";
-import { engineDownCondition, nodeName } from "../core/facts/nodes.ts";
-import { templateOf } from "../core/facts/tasks.ts";
-import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
-import { isOnlyReplicaLeft } from "../core/facts/volume-replicas.ts";
-import type { NodeId } from "../core/model/ids.ts";
-import type { Service, Task, Volume } from "../core/model/records.ts";
-import type { World, State } from "../core/model/world.ts";
-import { unavailableFolders } from "../core/place/place.ts";
-import { recoveryAdvice, type RecoveryContext } from "../core/volumes/data-advice.ts";
-import { knownBackupTime } from "../core/backups/volume-backups.ts";
-import { addDataHostCommand } from "../core/facts/add-again.ts";
-import { planRecovery } from "../core/volumes/restore-node.ts";
+} from "#core/facts/host-folders.ts";
+import { volumeNames } from "#core/facts/per-replica-volumes.ts";
+import { copyOn, dataNodesOf, isDataMissing, nodesWith, pinOf } from "#core/facts/copies.ts";
+import { engineDownCondition, nodeName } from "#core/facts/nodes.ts";
+import { templateOf } from "#core/facts/tasks.ts";
+import { volumeBlockReason } from "#core/facts/blocked-volumes.ts";
+import { isOnlyReplicaLeft } from "#core/facts/volume-replicas.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { Service, Task, Volume } from "#core/model/records.ts";
+import type { World, State } from "#core/model/world.ts";
+import { unavailableFolders } from "#core/place/place.ts";
+import { recoveryAdvice, type RecoveryContext } from "#core/volumes/data-advice.ts";
+import { knownBackupTime } from "#core/backups/volume-backups.ts";
+import { addDataHostCommand } from "#core/facts/add-again.ts";
+import { planRecovery } from "#core/volumes/restore-node.ts";
 import { volumeView } from "./volumes/volume-views.ts";
-import { earlierDataNodesOf } from "../core/facts/removed-volumes.ts";
-import { targetNodeProblem } from "../core/place/volume-move.ts";
-import { leavingAdvice, dataOf, placeOf } from "../core/facts/task-data.ts";
-import { imageVolumePinsOf } from "../core/facts/image-volumes.ts";
-import type { FolderPin } from "../core/model/volume-pin.ts";
-import { isConfiguration } from "../core/facts/sent-files.ts";
-import { servicesMounting } from "../core/facts/volume-users.ts";
+import { earlierDataNodesOf } from "#core/facts/removed-volumes.ts";
+import { targetNodeProblem } from "#core/place/volume-move.ts";
+import { leavingAdvice, dataOf, placeOf } from "#core/facts/task-data.ts";
+import { imageVolumePinsOf } from "#core/facts/image-volumes.ts";
+import type { FolderPin } from "#core/model/volume-pin.ts";
+import { isConfiguration } from "#core/facts/sent-files.ts";
+import { servicesMounting } from "#core/facts/volume-users.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
 export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Task | undefined): string | undefined {

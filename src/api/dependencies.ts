@@ -1,10 +1,10 @@
 // Defines the dependencies of the API handlers: the backend, the application's options, the request limits and the
 // idempotency cache.
 
-import type { StackGrantsView } from "../contract/grants.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Log } from "../ports/log.ts";
-import type { Signer, Verifier } from "../ports/signer.ts";
+import type { StackGrantsView } from "#contract/grants.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { Signer, Verifier } from "#ports/signer.ts";
 import type { Backend } from "./backend.ts";
 import type { IdempotencyCache } from "./idempotency-cache.ts";
 import type { LargeBodies } from "./large-bodies.ts";

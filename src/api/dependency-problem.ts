@@ -1,12 +1,12 @@
 // Diagnoses a service that waits for a failed dependency. A dependency that is merely starting is not a problem. Pure.
 
-import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
-import { currentVersion } from "../core/facts/current-version.ts";
-import { unmetDependency } from "../core/facts/dependencies.ts";
-import { runsOf } from "../core/facts/jobs.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import type { World } from "../core/model/world.ts";
+import { findFailedAttempt, servicesAwaiting } from "#core/facts/completion.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { unmetDependency } from "#core/facts/dependencies.ts";
+import { runsOf } from "#core/facts/jobs.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import type { World } from "#core/model/world.ts";
 import type { ServiceProblem, ServiceSummary } from "./service-summary.ts";
 import { activeTaskProblem } from "./task-problem.ts";
 import { hasFailedUpdate } from "./update-problem.ts";

@@ -2,9 +2,9 @@
 // in davit: its stack trace is logged and not sent to the caller.
 
 import { HTTPException } from "hono/http-exception";
-import type { Problem } from "../contract/problem.ts";
-import { DavitError, DiskFullError, type ErrorCode, withLegacyHint } from "../core/model/errors.ts";
-import type { Log } from "../ports/log.ts";
+import type { Problem } from "#contract/problem.ts";
+import { DavitError, DiskFullError, type ErrorCode, withLegacyHint } from "#core/model/errors.ts";
+import type { Log } from "#ports/log.ts";
 
 const HTTP_STATUS_BY_CODE: Readonly<Record<ErrorCode, number>> = {
   invalid_input: 400,

@@ -1,7 +1,7 @@
 // Writes server-sent events, with keep-alive comments for idle streams. If too many bytes are buffered for a slow
 // client, the connection is closed, and the client can resume from its last event.
 
-import type { DavitError } from "../core/model/errors.ts";
+import type { DavitError } from "#core/model/errors.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
 import type { ApiDependencies } from "./dependencies.ts";

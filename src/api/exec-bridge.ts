@@ -4,8 +4,8 @@
 import type { Duplex } from "node:stream";
 import { z } from "@hono/zod-openapi";
 import type { ServerWebSocket } from "bun";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { Node } from "../core/model/records.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
 import {
   ACK_HEADER,
   encodeExecError,
@@ -13,7 +13,7 @@ import {
   EXEC_FRAME,
   type ExecFrame,
   ExecFrameDecoder,
-} from "../core/protocol/exec-frames.ts";
+} from "#core/protocol/exec-frames.ts";
 import type { Actor, ApiContext } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type { SocketHandlers } from "./websocket.ts";

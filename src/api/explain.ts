@@ -1,15 +1,15 @@
 // Builds the response of `davit service explain`: which nodes can run a task of a service, and why the others cannot.
 // Pure.
 
-import type { ServiceExplainView } from "../contract/services.ts";
-import { specOf } from "../core/facts/current-version.ts";
-import { taskName } from "../core/facts/tasks.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Node, Service } from "../core/model/records.ts";
-import type { World } from "../core/model/world.ts";
-import { renderConstraint } from "../core/facts/constraint.ts";
-import { findUnmetConstraint } from "../core/facts/node-constraints.ts";
-import { explainService } from "../core/plan/explain.ts";
+import type { ServiceExplainView } from "#contract/services.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import { taskName } from "#core/facts/tasks.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Node, Service } from "#core/model/records.ts";
+import type { World } from "#core/model/world.ts";
+import { renderConstraint } from "#core/facts/constraint.ts";
+import { findUnmetConstraint } from "#core/facts/node-constraints.ts";
+import { explainService } from "#core/plan/explain.ts";
 
 /**
  * Evaluates every node for the service's waiting task, or for one additional task if none is waiting. `takes` means

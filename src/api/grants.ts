@@ -1,14 +1,14 @@
 // Handles the API endpoints for the grants of stacks, and builds their views. A grant lets confined tokens use
 // something that is otherwise refused, such as a port.
 
-import type * as contract from "../contract/grants.ts";
-import { changeGrants } from "../core/commands/grants.ts";
-import { isActiveToken } from "../core/commands/tokens.ts";
-import { grantWarnings } from "../core/confinement/grant-warnings.ts";
-import { missingGrantsOf } from "../core/grants/missing-grants.ts";
-import { clusterOf } from "../core/facts/nodes.ts";
-import { matchesStack, patternsOverlap } from "../core/model/stack-name.ts";
-import type { State } from "../core/model/world.ts";
+import type * as contract from "#contract/grants.ts";
+import { changeGrants } from "#core/commands/grants.ts";
+import { isActiveToken } from "#core/commands/tokens.ts";
+import { grantWarnings } from "#core/confinement/grant-warnings.ts";
+import { missingGrantsOf } from "#core/grants/missing-grants.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { matchesStack, patternsOverlap } from "#core/model/stack-name.ts";
+import type { State } from "#core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 

@@ -2,9 +2,9 @@
 // same views as `davit status`, so the metrics and that command show the same state. examples/prometheus has matching
 // alert rules. Pure.
 
-import type { ClusterProblem } from "../contract/status.ts";
-import type { JobRun } from "../core/model/job.ts";
-import type { ClusterViews } from "../core/problems/find-problems.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import type { JobRun } from "#core/model/job.ts";
+import type { ClusterViews } from "#core/problems/find-problems.ts";
 import { metricFamilyLines, type MetricLabels, type Sample } from "./prometheus-text.ts";
 
 export function healthMetricLines(views: ClusterViews, problems: readonly ClusterProblem[]): readonly string[] {

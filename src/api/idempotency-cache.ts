@@ -4,7 +4,7 @@
 // but not a restart of the coordinator.
 
 import { createHash } from "node:crypto";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { ApiContext } from "./context.ts";
 import { problemResponse } from "./errors.ts";
 

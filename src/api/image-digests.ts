@@ -1,15 +1,15 @@
 // Resolves image tags to digests for deployments, updates and restarts. The nodes query the registries, because they
 // have the network access and the CA certificates for pulling images. The coordinator may lack both.
 
-import type { ImageCheckView } from "../contract/images.ts";
-import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
-import { shouldResolveTag, runningDigest } from "../core/commands/image-digests.ts";
-import { currentVersion } from "../core/facts/current-version.ts";
-import { mainSiteNodes } from "../core/facts/sites.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { NodeId } from "../core/model/ids.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { ResolveImageResponse } from "../core/protocol/image-calls.ts";
+import type { ImageCheckView } from "#contract/images.ts";
+import type { Command, DigestLookup, DigestSource } from "#core/commands/command.ts";
+import { shouldResolveTag, runningDigest } from "#core/commands/image-digests.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { mainSiteNodes } from "#core/facts/sites.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
 import type { Backend } from "./backend.ts";
 
 /**

@@ -2,15 +2,15 @@
 // The coordinator does not have the images, so it asks the agents.
 
 import { posix } from "node:path";
-import type { UnmountedVolumeView } from "../contract/images.ts";
-import { runningContainersByService } from "../core/facts/running-containers.ts";
-import { nodeSupports } from "../core/model/features.ts";
+import type { UnmountedVolumeView } from "#contract/images.ts";
+import { runningContainersByService } from "#core/facts/running-containers.ts";
+import { nodeSupports } from "#core/model/features.ts";
 import type { Backend } from "./backend.ts";
-import { isPlacedOtherwise } from "../core/facts/host-folders.ts";
-import { tyingImagePaths } from "../core/facts/image-volumes.ts";
-import { dataOf } from "../core/facts/task-data.ts";
-import type { State } from "../core/model/world.ts";
-import type { Service } from "../core/model/records.ts";
+import { isPlacedOtherwise } from "#core/facts/host-folders.ts";
+import { tyingImagePaths } from "#core/facts/image-volumes.ts";
+import { dataOf } from "#core/facts/task-data.ts";
+import type { State } from "#core/model/world.ts";
+import type { Service } from "#core/model/records.ts";
 
 /** Examines one running container of each service. Leaves out services whose node does not answer. */
 export async function unmountedVolumes(backend: Backend, stack: string): Promise<readonly UnmountedVolumeView[]> {

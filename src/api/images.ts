@@ -1,17 +1,17 @@
 // Handles the API endpoints for images that are stored in the cluster, and builds their views. Uploaded layers are
 // streamed to disk to keep memory use low.
 
-import { confinementOfScopes, isAllowed } from "../auth/roles.ts";
-import type { ImageView } from "../contract/images.ts";
-import type * as contract from "../contract/images.ts";
-import { validateStackName } from "../core/commands/checks/check-spec.ts";
-import { throwIfInvalid } from "../core/commands/checks/validation-error.ts";
-import { addImage, imageUserFinder, removeImage } from "../core/commands/images.ts";
-import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
-import { blobsOf, type ImageBlob, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { hasAllBlobs, readImageContent } from "../images/config.ts";
-import { type ByteStream, decompressed, withIdleTimeout } from "../images/streams.ts";
+import { confinementOfScopes, isAllowed } from "#auth/roles.ts";
+import type { ImageView } from "#contract/images.ts";
+import type * as contract from "#contract/images.ts";
+import { validateStackName } from "#core/commands/checks/check-spec.ts";
+import { throwIfInvalid } from "#core/commands/checks/validation-error.ts";
+import { addImage, imageUserFinder, removeImage } from "#core/commands/images.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
+import { blobsOf, type ImageBlob, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "#core/model/image.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { hasAllBlobs, readImageContent } from "#images/config.ts";
+import { type ByteStream, decompressed, withIdleTimeout } from "#images/streams.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";

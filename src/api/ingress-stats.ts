@@ -1,13 +1,13 @@
 // Collects the ingress traffic statistics of each service, in total and per node. All nodes are queried in parallel, on
 // demand. A node that does not answer is listed as missing and does not block the others.
 
-import type { IngressStatsView } from "../contract/ingress.ts";
-import { byName, compareBy } from "../core/model/compare.ts";
-import { reasonOf } from "../core/model/errors.ts";
-import type { ServiceId } from "../core/model/ids.ts";
-import { type NodeTrafficStats, sumTrafficStats } from "../core/model/traffic-stats.ts";
-import type { Node } from "../core/model/records.ts";
-import type { State } from "../core/model/world.ts";
+import type { IngressStatsView } from "#contract/ingress.ts";
+import { byName, compareBy } from "#core/model/compare.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ServiceId } from "#core/model/ids.ts";
+import { type NodeTrafficStats, sumTrafficStats } from "#core/model/traffic-stats.ts";
+import type { Node } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 import type { Backend } from "./backend.ts";
 
 /** The result for one node: its traffic statistics, or a string that explains why they are missing. */

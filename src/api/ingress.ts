@@ -1,23 +1,23 @@
 // Handles the API endpoints for ingress routes, maintenance pages and certificates, and builds their views.
 
-import * as commands from "../core/commands/certificates.ts";
-import { setMaintenance } from "../core/commands/maintenance.ts";
-import type { Command } from "../core/commands/command.ts";
-import type { IfMatch } from "../core/commands/change-set.ts";
-import { ifUnchanged } from "../core/commands/if-match.ts";
-import { resolveService } from "../core/commands/resolve.ts";
-import { setTrustedProxies } from "../core/commands/cluster-settings.ts";
-import { clusterOf } from "../core/facts/nodes.ts";
-import type { Certificate } from "../core/model/certificate.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
-import { certificateName, optionsOf, type TrustedProxies } from "../core/model/ingress.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { World } from "../core/model/world.ts";
+import * as commands from "#core/commands/certificates.ts";
+import { setMaintenance } from "#core/commands/maintenance.ts";
+import type { Command } from "#core/commands/command.ts";
+import type { IfMatch } from "#core/commands/change-set.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { setTrustedProxies } from "#core/commands/cluster-settings.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import type { Certificate } from "#core/model/certificate.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { CertificateView, IngressRouteView } from "#contract/ingress.ts";
+import { certificateName, optionsOf, type TrustedProxies } from "#core/model/ingress.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import { certificateState, certificateView, certificateViews } from "./certificate-views.ts";
 import { waitForRoutes } from "./route-propagation.ts";
-import type * as contract from "../contract/ingress.ts";
+import type * as contract from "#contract/ingress.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { serviceView, summarizeService, tasksByService } from "./service-views.ts";
 import { unservedRoutes } from "./unserved-routes.ts";

@@ -1,9 +1,9 @@
 // Handles the API endpoints that show and set whether the cluster answers clients over IPv6.
 
-import type * as contract from "../contract/ipv6.ts";
-import { setIpv6 } from "../core/commands/cluster-settings.ts";
-import { clusterOf, nodeNamesWithout } from "../core/facts/nodes.ts";
-import type { State } from "../core/model/world.ts";
+import type * as contract from "#contract/ipv6.ts";
+import { setIpv6 } from "#core/commands/cluster-settings.ts";
+import { clusterOf, nodeNamesWithout } from "#core/facts/nodes.ts";
+import type { State } from "#core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 

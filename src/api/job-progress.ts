@@ -1,13 +1,13 @@
 // Reports a job's progress to waiting CLI commands. A command that starts a run waits until the run ends. For runs that
 // start on a schedule or after other jobs, the command does not wait, and only reports when the job runs next.
 
-import { currentVersion } from "../core/facts/current-version.ts";
-import { deploymentKey, runsOf } from "../core/facts/jobs.ts";
-import { taskName } from "../core/facts/tasks.ts";
-import type { JobRun } from "../core/model/job.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import type { ProgressView } from "../contract/system.ts";
-import type { World } from "../core/model/world.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { deploymentKey, runsOf } from "#core/facts/jobs.ts";
+import { taskName } from "#core/facts/tasks.ts";
+import type { JobRun } from "#core/model/job.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { World } from "#core/model/world.ts";
 import { mayFitSoon } from "./unplaced-tasks.ts";
 import { toIsoTime } from "./view-helpers.ts";
 import { runView } from "./job-views.ts";

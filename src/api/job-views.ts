@@ -1,14 +1,14 @@
 // Builds the API's views of jobs and their runs.
 
-import { currentVersion } from "../core/facts/current-version.ts";
-import { runsOf } from "../core/facts/jobs.ts";
-import { invariant } from "../core/model/invariant.ts";
-import type { JobRun } from "../core/model/job.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Service } from "../core/model/records.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import type { JobDetailView, JobView, RunView } from "../contract/jobs.ts";
-import { versionKey, type World } from "../core/model/world.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { runsOf } from "#core/facts/jobs.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { JobRun } from "#core/model/job.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Service } from "#core/model/records.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import type { JobDetailView, JobView, RunView } from "#contract/jobs.ts";
+import { versionKey, type World } from "#core/model/world.ts";
 import { toIsoTime } from "./view-helpers.ts";
 
 /** Returns all jobs, sorted by name. The temporary jobs of `davit run` are left out. */

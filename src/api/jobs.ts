@@ -1,17 +1,17 @@
 // Handles the API endpoints for jobs and their runs.
 
-import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "../core/commands/jobs.ts";
-import { runsOf } from "../core/facts/jobs.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Service } from "../core/model/records.ts";
-import type { JobView } from "../contract/jobs.ts";
-import type { World } from "../core/model/world.ts";
+import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "#core/commands/jobs.ts";
+import { runsOf } from "#core/facts/jobs.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Service } from "#core/model/records.ts";
+import type { JobView } from "#contract/jobs.ts";
+import type { World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { isHistoryQuery, type LogSubject, logStream, lookUpOrFallback } from "./logs/log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import type * as contract from "../contract/jobs.ts";
+import type * as contract from "#contract/jobs.ts";
 import { jobViews, jobView, jobDetailView } from "./job-views.ts";
 
 export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {

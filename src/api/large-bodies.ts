@@ -1,11 +1,11 @@
 // Keeps the large requests of confined tokens from stalling the coordinator. A body is checked and planned on the main
 // thread, and after a stall of a few seconds all nodes count as silent, so that no task can be placed or replaced.
 
-import { confinementOfScopes } from "../auth/roles.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { QueuesByKey } from "../core/model/queues-by-key.ts";
-import { SerialQueue } from "../core/model/serial-queue.ts";
-import type { Clock } from "../ports/clock.ts";
+import { confinementOfScopes } from "#auth/roles.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { QueuesByKey } from "#core/model/queues-by-key.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { Actor } from "./context.ts";
 import { callerOf } from "./limits.ts";
 

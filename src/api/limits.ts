@@ -1,8 +1,8 @@
 // Limits concurrent requests, open streams and buffered request bodies. Usage is counted per caller, so that one caller
 // cannot use up the capacity of others.
 
-import { confinementOfScopes, roleOfScopes } from "../auth/roles.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { confinementOfScopes, roleOfScopes } from "#auth/roles.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { Actor } from "./context.ts";
 
 /**

@@ -1,12 +1,12 @@
 // Renders metrics in the Prometheus text format, one metric family after another. Ingress counters restart from zero
 // when a service's routes are recreated; Prometheus treats that as a counter reset. Pure.
 
-import { engineDownCondition } from "../core/facts/nodes.ts";
-import { CONDITION_NAMES } from "../core/model/node-conditions.ts";
-import { serviceNameOf, taskName } from "../core/facts/tasks.ts";
-import type { TrafficStats } from "../core/model/traffic-stats.ts";
-import type { World } from "../core/model/world.ts";
-import { assignedTasksInReading } from "../core/usage/reading.ts";
+import { engineDownCondition } from "#core/facts/nodes.ts";
+import { CONDITION_NAMES } from "#core/model/node-conditions.ts";
+import { serviceNameOf, taskName } from "#core/facts/tasks.ts";
+import type { TrafficStats } from "#core/model/traffic-stats.ts";
+import type { World } from "#core/model/world.ts";
+import { assignedTasksInReading } from "#core/usage/reading.ts";
 import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
 import { headerLines, type MetricType, sampleLine } from "./prometheus-text.ts";
 import { toIsoTime } from "./view-helpers.ts";

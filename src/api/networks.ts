@@ -1,10 +1,10 @@
 // Handles the API endpoints for networks and builds their views.
 
-import type * as contract from "../contract/networks.ts";
-import { createNetwork, removeNetwork } from "../core/commands/networks.ts";
-import { findByNameOrId } from "../core/commands/resolve.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Network } from "../core/model/records.ts";
+import type * as contract from "#contract/networks.ts";
+import { createNetwork, removeNetwork } from "#core/commands/networks.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Network } from "#core/model/records.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";

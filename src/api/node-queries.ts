@@ -1,7 +1,7 @@
 // Runs the read requests that make nodes work for seconds, such as listing backups or measuring volumes. Each caller
 // runs one request of a kind at a time, so a hundred requests at once load a node no more than one does.
 
-import { SerialQueue } from "../core/model/serial-queue.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import type { Actor } from "./context.ts";
 import type { OpenStreams } from "./open-streams.ts";
 

@@ -1,30 +1,30 @@
 // Builds the API's views of nodes. A node's view combines its record, its reported status and its current measurements.
 
 import { createHash } from "node:crypto";
-import { clusterOf, isLost } from "../core/facts/nodes.ts";
-import { hasTerminated } from "../core/facts/tasks.ts";
-import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
-import { byName } from "../core/model/compare.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { ownValue } from "../core/model/own-value.ts";
-import { invariant } from "../core/model/invariant.ts";
-import type { RemovedNode } from "../core/model/host-leftovers.ts";
-import { CONDITION_NAMES, describeCondition } from "../core/model/node-conditions.ts";
-import type { JoiningHostView, NodeView, PeerCheckView, RemovedNodeView } from "../contract/nodes.ts";
-import { DEFAULT_MESH_PORT, type Node, type SshAddress, type Task } from "../core/model/records.ts";
-import type { ResourceAmounts } from "../core/model/service-spec.ts";
-import { type State, versionKey, type World } from "../core/model/world.ts";
-import { genericResourceCount } from "../core/place/node-usage.ts";
-import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
-import { gatewaysOf, hasReached, leaseMsOf } from "../core/facts/sites.ts";
-import { formatMeshEndpoint } from "../core/model/mesh-endpoint.ts";
-import { onlyGatewaysOf } from "../core/routes/choose-relay.ts";
-import { meshNodeOf } from "../core/routes/cluster-routes.ts";
+import { clusterOf, isLost } from "#core/facts/nodes.ts";
+import { hasTerminated } from "#core/facts/tasks.ts";
+import { evaluatePeer, type PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import { byName } from "#core/model/compare.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { ownValue } from "#core/model/own-value.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { RemovedNode } from "#core/model/host-leftovers.ts";
+import { CONDITION_NAMES, describeCondition } from "#core/model/node-conditions.ts";
+import type { JoiningHostView, NodeView, PeerCheckView, RemovedNodeView } from "#contract/nodes.ts";
+import { DEFAULT_MESH_PORT, type Node, type SshAddress, type Task } from "#core/model/records.ts";
+import type { ResourceAmounts } from "#core/model/service-spec.ts";
+import { type State, versionKey, type World } from "#core/model/world.ts";
+import { genericResourceCount } from "#core/place/node-usage.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/plan-builder.ts";
+import { gatewaysOf, hasReached, leaseMsOf } from "#core/facts/sites.ts";
+import { formatMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import { onlyGatewaysOf } from "#core/routes/choose-relay.ts";
+import { meshNodeOf } from "#core/routes/cluster-routes.ts";
 import type { JoiningHost, NodeSessionStatus } from "./backend.ts";
 import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import { toIsoTime } from "./view-helpers.ts";
 import { keptVolumesOn } from "./volumes/volume-views.ts";
-import { nodesWith, pinOf } from "../core/facts/copies.ts";
+import { nodesWith, pinOf } from "#core/facts/copies.ts";
 
 export function toNodeView(deps: ApiDependencies, node: Node): NodeView {
   const [firstView] = viewsOfNodes(deps, [node]);

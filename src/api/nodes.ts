@@ -1,26 +1,26 @@
 // Handles the API endpoints for nodes.
 
-import { checkRecordVersion } from "../core/commands/change-set.ts";
-import { ifUnchanged } from "../core/commands/if-match.ts";
-import { openInvitationsOf, revokeInvitation } from "../core/commands/invitations.ts";
-import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
-import { findByNameOrId } from "../core/commands/resolve.ts";
-import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { invariant } from "../core/model/invariant.ts";
-import type { RemovedNode } from "../core/model/host-leftovers.ts";
-import type { JoinProgress, NodeView } from "../contract/nodes.ts";
-import type { Node } from "../core/model/records.ts";
+import { checkRecordVersion } from "#core/commands/change-set.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { openInvitationsOf, revokeInvitation } from "#core/commands/invitations.ts";
+import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { RemovedNode } from "#core/model/host-leftovers.ts";
+import type { JoinProgress, NodeView } from "#contract/nodes.ts";
+import type { Node } from "#core/model/records.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import type * as contract from "../contract/nodes.ts";
+import type * as contract from "#contract/nodes.ts";
 import { joiningHostView, nodeViews, peerCheckView, removedNodeView, toNodeView } from "./node-views.ts";
 import { compareTasks, taskView } from "./task-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
-import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
+import { requestEdgeUpgrade } from "#core/commands/edge-upgrades.ts";
 import { defaultAcceptedRisk, prepareDeletionCheck } from "./volumes/deletion-guard.ts";
 
 export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {

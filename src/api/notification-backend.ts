@@ -1,8 +1,8 @@
 // Defines what the API needs from the coordinator for notifications. A channel is a destination for
 // notifications. Channels are changed by commands, not through this interface.
 
-import type { NotificationChannelView, NotificationView } from "../contract/notifications.ts";
-import type { NotificationChannel } from "../core/model/notification-channel.ts";
+import type { NotificationChannelView, NotificationView } from "#contract/notifications.ts";
+import type { NotificationChannel } from "#core/model/notification-channel.ts";
 
 export interface NotificationBackend {
   /** Returns the channels with the result of their last attempts, sorted by name. */

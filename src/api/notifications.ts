@@ -2,15 +2,15 @@
 // any command sees them, and are never returned.
 
 import { randomBytes } from "node:crypto";
-import type * as contract from "../contract/notifications.ts";
+import type * as contract from "#contract/notifications.ts";
 import {
   addNotificationChannel,
   findNotificationChannel,
   removeNotificationChannel,
-} from "../core/commands/notification-channels.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { checkAddress } from "../core/notifications/address.ts";
+} from "#core/commands/notification-channels.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { checkAddress } from "#core/notifications/address.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { allowedStackOf } from "./status.ts";

@@ -3,10 +3,10 @@
 // CLI is killed between the two requests.
 
 import { randomUUID } from "node:crypto";
-import type { OneOffTemplate } from "../core/commands/one-off.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { jsonBytes } from "../core/model/sizes.ts";
-import type { Clock } from "../ports/clock.ts";
+import type { OneOffTemplate } from "#core/commands/one-off.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { jsonBytes } from "#core/model/sizes.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { Actor } from "./context.ts";
 import { MAX_BUFFERED_BODY_BYTES, PerCallerLimit } from "./limits.ts";
 

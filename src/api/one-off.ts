@@ -2,14 +2,14 @@
 // until a node has prepared the container, attaches to it, and removes the service when the connection closes.
 
 import { Duplex } from "node:stream";
-import type { Command } from "../core/commands/command.ts";
-import { nodesWithoutOneOffSupport, removeOneOffs } from "../core/commands/one-off.ts";
-import { isOnLostNode } from "../core/facts/tasks.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { runKey } from "../core/model/job.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import type { World } from "../core/model/world.ts";
-import { encodeExecFrame, encodeExecError, EXEC_FRAME } from "../core/protocol/exec-frames.ts";
+import type { Command } from "#core/commands/command.ts";
+import { nodesWithoutOneOffSupport, removeOneOffs } from "#core/commands/one-off.ts";
+import { isOnLostNode } from "#core/facts/tasks.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { runKey } from "#core/model/job.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import type { World } from "#core/model/world.ts";
+import { encodeExecFrame, encodeExecError, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";

@@ -1,9 +1,9 @@
 // Tracks each caller's event streams, exec sessions, uploads and exports, and enforces their limits. Tokens are
 // rechecked every second, so the streams of a revoked or expired token end within a second.
 
-import { invalidationReason } from "../auth/user-tokens.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { Clock } from "../ports/clock.ts";
+import { invalidationReason } from "#auth/user-tokens.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { Backend } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import { PerCallerLimit, MAX_STREAMS } from "./limits.ts";

@@ -1,8 +1,8 @@
 // Generates the OpenAPI document from the same contract that validates requests.
 
 import { createRoute, type OpenAPIHono, z } from "@hono/zod-openapi";
-import type { Access, AnyEndpoint, ResponseFormat } from "../contract/endpoint.ts";
-import { problemSchema } from "../contract/problem.ts";
+import type { Access, AnyEndpoint, ResponseFormat } from "#contract/endpoint.ts";
+import { problemSchema } from "#contract/problem.ts";
 import type { ApiEnv } from "./context.ts";
 
 type DocumentInfo = Parameters<OpenAPIHono<ApiEnv>["getOpenAPI31Document"]>[0];

@@ -1,15 +1,15 @@
 // Explains why no node can take a service's task, and what the user can change. Pure.
 
-import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/facts/constraint.ts";
-import { currentVersion } from "../core/facts/current-version.ts";
-import { volumeNames } from "../core/facts/per-replica-volumes.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import type { TaskTemplate } from "../core/model/service-spec.ts";
-import type { World } from "../core/model/world.ts";
-import type { ClusterUsage } from "../core/place/cluster-usage.ts";
-import { firstTaskPlacementFailure } from "../core/place/probe.ts";
-import { downNodeOf, misplacedVolumeOf } from "../core/problems/causing-node.ts";
+import { meetsConstraint, type NodeLabel, requiredLabel } from "#core/facts/constraint.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { volumeNames } from "#core/facts/per-replica-volumes.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import type { TaskTemplate } from "#core/model/service-spec.ts";
+import type { World } from "#core/model/world.ts";
+import type { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { firstTaskPlacementFailure } from "#core/place/probe.ts";
+import { downNodeOf, misplacedVolumeOf } from "#core/problems/causing-node.ts";
 import { unavailableFolderHint, unavailableVolumeHint } from "./data-hint.ts";
 import type { ServiceProblem } from "./service-summary.ts";
 

@@ -3,7 +3,7 @@
 
 import { chmodSync, chownSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 
 export type StagedSocket = Disposable & {
   /** Where the server must listen. */

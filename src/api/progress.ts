@@ -1,15 +1,15 @@
 // Computes a service's progress towards its desired state, and whether a CLI command that waits for it is done. The
 // result includes a message that explains the wait. Pure.
 
-import type { ProgressView } from "../contract/system.ts";
-import { findFailedAttempt, servicesAwaiting } from "../core/facts/completion.ts";
-import { currentVersion } from "../core/facts/current-version.ts";
-import { unmetDependency } from "../core/facts/dependencies.ts";
-import { failedTaskOfRollback, servicesLeftUpdated } from "../core/facts/failed-update.ts";
-import { engineDownCondition, isOfflineEdgeNode } from "../core/facts/nodes.ts";
-import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
-import { isPaused } from "../core/facts/rollouts.ts";
-import { formatPorts } from "../core/facts/served-ports.ts";
+import type { ProgressView } from "#contract/system.ts";
+import { findFailedAttempt, servicesAwaiting } from "#core/facts/completion.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { unmetDependency } from "#core/facts/dependencies.ts";
+import { failedTaskOfRollback, servicesLeftUpdated } from "#core/facts/failed-update.ts";
+import { engineDownCondition, isOfflineEdgeNode } from "#core/facts/nodes.ts";
+import { CLEAN_EXIT_RESTART_HINT } from "#core/facts/restarts.ts";
+import { isPaused } from "#core/facts/rollouts.ts";
+import { formatPorts } from "#core/facts/served-ports.ts";
 import {
   failedAttempts,
   hasAttemptsLeft,
@@ -24,14 +24,14 @@ import {
   isResizing,
   isDownDuringEngineOutage,
   taskName,
-} from "../core/facts/tasks.ts";
-import { certificateName } from "../core/model/ingress.ts";
-import type { Service, Task, TaskStatus } from "../core/model/records.ts";
-import type { Rollout } from "../core/model/rollout.ts";
-import { isRunSkipped } from "../core/model/scale.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import type { State, World } from "../core/model/world.ts";
-import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
+} from "#core/facts/tasks.ts";
+import { certificateName } from "#core/model/ingress.ts";
+import type { Service, Task, TaskStatus } from "#core/model/records.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import { isRunSkipped } from "#core/model/scale.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import type { State, World } from "#core/model/world.ts";
+import { describeUnhealthy } from "#core/plan/rollout/rollout.ts";
 import { certificateState } from "./certificate-views.ts";
 import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./job-progress.ts";
@@ -39,7 +39,7 @@ import { summarizeService } from "./service-views.ts";
 import { mayFitSoon } from "./unplaced-tasks.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 import { compareTasks, taskView } from "./task-views.ts";
-import { ALL_HEALTHY, describeCount } from "../core/model/routine-progress.ts";
+import { ALL_HEALTHY, describeCount } from "#core/model/routine-progress.ts";
 
 /** After this many failed attempts, a task counts as failing persistently. */
 const PERSISTENT_FAILURE_ATTEMPTS = 3;

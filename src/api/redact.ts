@@ -2,13 +2,13 @@
 // visible. Hashes of hidden values are hashed again with a secret key, so that nobody can use them to test a guess.
 // Pure.
 
-import { REDACTED_ID_PREFIX } from "../contract/constants.ts";
-import type { ContainerSpec, Probe } from "../contract/container.ts";
-import type { ServiceDetailView } from "../contract/services.ts";
-import type { IngressSpec } from "../core/model/ingress.ts";
-import type { Mount } from "../core/model/mounts.ts";
-import { programOf } from "../core/model/program-name.ts";
-import type { Hook, Labels, ServiceSpec, TaskTemplate } from "../core/model/service-spec.ts";
+import { REDACTED_ID_PREFIX } from "#contract/constants.ts";
+import type { ContainerSpec, Probe } from "#contract/container.ts";
+import type { ServiceDetailView } from "#contract/services.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import type { Mount } from "#core/model/mounts.ts";
+import { programOf } from "#core/model/program-name.ts";
+import type { Hook, Labels, ServiceSpec, TaskTemplate } from "#core/model/service-spec.ts";
 
 /** The placeholder for a redacted value. */
 export const REDACTED = "********";

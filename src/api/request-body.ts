@@ -1,9 +1,9 @@
 // Reads a whole request body into memory before the request is handled. Limits the size of a body and the total per
 // caller. The timeout depends on progress, so a slow upload succeeds and an abandoned one releases its memory.
 
-import { DavitError } from "../core/model/errors.ts";
-import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
-import type { Clock } from "../ports/clock.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { MAX_BODY_BYTES } from "#core/protocol/limits.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { Actor } from "./context.ts";
 import { PerCallerLimit, MAX_BUFFERED_BODY_BYTES } from "./limits.ts";
 

@@ -1,24 +1,24 @@
 // Handles the API endpoints for rollouts, and builds the views of rollouts and of a service's version history.
 
-import { describeDigestChange } from "../core/commands/image-digests.ts";
-import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
-import { resolveService } from "../core/commands/resolve.ts";
-import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
-import { versionsOf } from "../core/facts/versions.ts";
-import { rollbackWarnings } from "../core/facts/rollback-warnings.ts";
-import { specOf } from "../core/facts/current-version.ts";
-import { supersedeCauseOf, isInProgress, phaseOf } from "../core/facts/rollouts.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Service, ServiceVersion } from "../core/model/records.ts";
-import type { RolloutDetailView, RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
-import type { Rollout } from "../core/model/rollout.ts";
-import type { State, World } from "../core/model/world.ts";
+import { describeDigestChange } from "#core/commands/image-digests.ts";
+import { describeSpecChange } from "#core/commands/stacks/describe-change.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "#core/commands/rollouts.ts";
+import { versionsOf } from "#core/facts/versions.ts";
+import { rollbackWarnings } from "#core/facts/rollback-warnings.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import { supersedeCauseOf, isInProgress, phaseOf } from "#core/facts/rollouts.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Service, ServiceVersion } from "#core/model/records.ts";
+import type { RolloutDetailView, RolloutView, VersionHistoryView } from "#contract/rollouts.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import type { State, World } from "#core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
-import type * as contract from "../contract/rollouts.ts";
+import type * as contract from "#contract/rollouts.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { serviceView, summarizeService } from "./service-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
-import { removedNeedOf } from "../core/facts/removed-needs.ts";
+import { removedNeedOf } from "#core/facts/removed-needs.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

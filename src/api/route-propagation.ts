@@ -2,13 +2,13 @@
 // shortly before the routes arrive, so a request sent right after a deploy could otherwise fail. Edge nodes count only
 // in the sites where the service runs. Each waiting command has its own instance.
 
-import type { ProgressView } from "../contract/system.ts";
-import { nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
-import { hasHttpRoutes, type NodeDelivery, routeDelivery, awaitedRoute } from "../core/facts/route-delivery.ts";
-import type { Service } from "../core/model/records.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import type { World } from "../core/model/world.ts";
-import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
+import type { ProgressView } from "#contract/system.ts";
+import { nodesWithOutdatedRoutes } from "#core/facts/nodes.ts";
+import { hasHttpRoutes, type NodeDelivery, routeDelivery, awaitedRoute } from "#core/facts/route-delivery.ts";
+import type { Service } from "#core/model/records.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import type { World } from "#core/model/world.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/plan-builder.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 
 /** The progress message mentions the wait for routes only after this time. Route propagation is usually faster. */

@@ -1,20 +1,20 @@
 // Handles the API endpoints for secrets and builds their views. Values are sealed (encrypted) here, before any command
 // sees them, and are never returned.
 
-import type { IncomingSecret } from "../core/commands/checks/check-secrets.ts";
-import { type ValidationError, validationError, throwIfInvalid } from "../core/commands/checks/validation-error.ts";
-import { ifUnchanged } from "../core/commands/if-match.ts";
-import { findByNameOrId } from "../core/commands/resolve.ts";
-import { servicesUsingSecret, volumesUsingSecret } from "../core/commands/secret-users.ts";
-import { putSecret, removeSecret } from "../core/commands/secrets.ts";
-import { findSecretByName } from "../core/commands/secret-values.ts";
-import { secretsWithRetained } from "../core/facts/retained-secrets.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { type Secret, secretValueProblem } from "../core/model/secret.ts";
-import type { StackSpec } from "../core/model/service-spec.ts";
-import type { State } from "../core/model/world.ts";
-import type { SecretView } from "../contract/secrets.ts";
-import type * as contract from "../contract/secrets.ts";
+import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
+import { type ValidationError, validationError, throwIfInvalid } from "#core/commands/checks/validation-error.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { servicesUsingSecret, volumesUsingSecret } from "#core/commands/secret-users.ts";
+import { putSecret, removeSecret } from "#core/commands/secrets.ts";
+import { findSecretByName } from "#core/commands/secret-values.ts";
+import { secretsWithRetained } from "#core/facts/retained-secrets.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { type Secret, secretValueProblem } from "#core/model/secret.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import type { State } from "#core/model/world.ts";
+import type { SecretView } from "#contract/secrets.ts";
+import type * as contract from "#contract/secrets.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";

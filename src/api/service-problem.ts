@@ -1,16 +1,16 @@
 // Diagnoses why a service is not running correctly. A service shows only one problem, so this file decides which of
 // several comes first. Pure.
 
-import type { FailureCause } from "../contract/services.ts";
-import { findCrashLoop } from "../core/facts/crash-loops.ts";
-import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
-import { formatRoundedDuration, progressDeadlineMs } from "../core/facts/rollouts.ts";
-import { hasCompletedUnexpectedly, hasTerminated, isOnLostNode, taskName } from "../core/facts/tasks.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import { isRunSkipped } from "../core/model/scale.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import type { World } from "../core/model/world.ts";
-import type { ClusterUsage } from "../core/place/cluster-usage.ts";
+import type { FailureCause } from "#contract/services.ts";
+import { findCrashLoop } from "#core/facts/crash-loops.ts";
+import { CLEAN_EXIT_MESSAGE } from "#core/facts/restarts.ts";
+import { formatRoundedDuration, progressDeadlineMs } from "#core/facts/rollouts.ts";
+import { hasCompletedUnexpectedly, hasTerminated, isOnLostNode, taskName } from "#core/facts/tasks.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import { isRunSkipped } from "#core/model/scale.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import type { World } from "#core/model/world.ts";
+import type { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { dependencyProblem } from "./dependency-problem.ts";
 import { firstTaskProblem } from "./placement-problem.ts";
 import type { ServiceProblem, ServiceSummary } from "./service-summary.ts";

@@ -1,7 +1,7 @@
 // Defines the facts about a service from which its view and its problem are derived.
 
-import type { ServiceView } from "../contract/services.ts";
-import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { Service, ServiceVersion, Task } from "#core/model/records.ts";
 
 export type ServiceProblem = NonNullable<ServiceView["problem"]>;
 

@@ -1,10 +1,10 @@
 // Builds the API's views of services. A service's view shows its desired state beside its actual state.
 
-import { currentVersion, specOf } from "../core/facts/current-version.ts";
-import { folderNodeNamesOf } from "../core/facts/host-folders.ts";
-import { versionsOf } from "../core/facts/versions.ts";
-import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
-import { isEdgeNode } from "../core/facts/sites.ts";
+import { currentVersion, specOf } from "#core/facts/current-version.ts";
+import { folderNodeNamesOf } from "#core/facts/host-folders.ts";
+import { versionsOf } from "#core/facts/versions.ts";
+import { runsBothVersions, phaseOf } from "#core/facts/rollouts.ts";
+import { isEdgeNode } from "#core/facts/sites.ts";
 import {
   isCompleted,
   isTaskUpToDate,
@@ -13,33 +13,33 @@ import {
   isUnreachableWithoutFailover,
   isDesiredOrNotTerminated,
   taskName,
-} from "../core/facts/tasks.ts";
+} from "#core/facts/tasks.ts";
 import type {
   EndpointsView,
   ServiceDetailView,
   ServiceVersionView,
   ServiceView,
   UpdateStatusView,
-} from "../contract/services.ts";
-import { byName, compareText } from "../core/model/compare.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { publishedPortsOf } from "../core/model/published-port.ts";
-import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
-import type { Rollout } from "../core/model/rollout.ts";
-import { desiredReplicas, isRunSkipped } from "../core/model/scale.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import type { State, World } from "../core/model/world.ts";
-import { ClusterUsage } from "../core/place/cluster-usage.ts";
-import { supportsAnyPlatform } from "../core/facts/constraint.ts";
-import { findUnmetConstraint } from "../core/facts/node-constraints.ts";
-import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
-import { buildServiceSection } from "../core/routes/service-routes.ts";
+} from "#contract/services.ts";
+import { byName, compareText } from "#core/model/compare.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { publishedPortsOf } from "#core/model/published-port.ts";
+import type { Service, ServiceVersion, Task } from "#core/model/records.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import { desiredReplicas, isRunSkipped } from "#core/model/scale.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import type { State, World } from "#core/model/world.ts";
+import { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { supportsAnyPlatform } from "#core/facts/constraint.ts";
+import { findUnmetConstraint } from "#core/facts/node-constraints.ts";
+import { updateStatusOf } from "#core/plan/rollout/rollout.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { serviceProblem } from "./service-problem.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 import { compareTasks, taskView } from "./task-views.ts";
 import { toIsoTime } from "./view-helpers.ts";
-import { dataOf } from "../core/facts/task-data.ts";
-import { nodeName } from "../core/facts/nodes.ts";
+import { dataOf } from "#core/facts/task-data.ts";
+import { nodeName } from "#core/facts/nodes.ts";
 
 export function tasksOf(world: World, serviceId: string): readonly Task[] {
   return [...world.state.task.values()].filter((task) => task.serviceId === serviceId);

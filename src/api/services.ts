@@ -1,11 +1,11 @@
 // Handles the API endpoints for services.
 
-import { specOf } from "../core/facts/current-version.ts";
-import type { Command } from "../core/commands/command.ts";
-import { deployOneService } from "../core/commands/deploy-one-service.ts";
-import type { DeployResult } from "../core/commands/stacks/deploy-stack.ts";
-import { withLifetime } from "../core/commands/stacks/previews.ts";
-import { resolveService } from "../core/commands/resolve.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployOneService } from "#core/commands/deploy-one-service.ts";
+import type { DeployResult } from "#core/commands/stacks/deploy-stack.ts";
+import { withLifetime } from "#core/commands/stacks/previews.ts";
+import { resolveService } from "#core/commands/resolve.ts";
 import {
   removeService,
   restartService,
@@ -13,16 +13,16 @@ import {
   scaleService,
   updateService,
   alreadyBackNote,
-} from "../core/commands/services.ts";
-import { editedFileWarnings } from "../core/commands/checks/check-edited-files.ts";
-import { rollbackWarnings } from "../core/facts/rollback-warnings.ts";
-import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.ts";
-import { startService, stopService } from "../core/commands/stop-start.ts";
-import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
-import type { ServiceRequest, ServiceView } from "../contract/services.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Service } from "../core/model/records.ts";
-import { isAllowed } from "../auth/roles.ts";
+} from "#core/commands/services.ts";
+import { editedFileWarnings } from "#core/commands/checks/check-edited-files.ts";
+import { rollbackWarnings } from "#core/facts/rollback-warnings.ts";
+import { keptReplicaDataWarnings } from "#core/commands/volumes/kept-volumes.ts";
+import { startService, stopService } from "#core/commands/stop-start.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/tasks.ts";
+import type { ServiceRequest, ServiceView } from "#contract/services.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Service } from "#core/model/records.ts";
+import { isAllowed } from "#auth/roles.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { redactService } from "./redact.ts";
@@ -31,7 +31,7 @@ import { withImageDigests } from "./image-digests.ts";
 import { logStream } from "./logs/log-stream.ts";
 import { withCurrentListeners } from "./current-listeners.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import type * as contract from "../contract/services.ts";
+import type * as contract from "#contract/services.ts";
 import {
   endpointsView,
   serviceDetailView,

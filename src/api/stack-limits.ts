@@ -1,13 +1,13 @@
 // Handles the API endpoints that show and change the limits of stacks and tokens. Here, `scope` is the name or pattern
 // of the stacks whose limits are meant. `actor.scopes` is something else: the permissions of the caller's token.
 
-import { confinementOfScopes, stackOfScopes } from "../auth/roles.ts";
-import type * as contract from "../contract/limits.ts";
-import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "../core/commands/limits.ts";
-import { hasConfinedWriter } from "../core/facts/confined-stacks.ts";
-import { LIMIT_NAMES, limitOf } from "../core/model/limits.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { matchesStack, otherStackError } from "../core/model/stack-name.ts";
+import { confinementOfScopes, stackOfScopes } from "#auth/roles.ts";
+import type * as contract from "#contract/limits.ts";
+import { checkLimitScope, limitSettingsOf, setLimits, sizeOfScope } from "#core/commands/limits.ts";
+import { hasConfinedWriter } from "#core/facts/confined-stacks.ts";
+import { LIMIT_NAMES, limitOf } from "#core/model/limits.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { matchesStack, otherStackError } from "#core/model/stack-name.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 

@@ -1,23 +1,23 @@
 // Handles the API endpoints for stacks and builds their views. A stack's view is aggregated from the views of its
 // services.
 
-import type { IfMatch } from "../core/commands/change-set.ts";
-import { unchanged } from "../core/commands/command.ts";
-import { deployPartOfStack, deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
-import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
-import { recordedProjectOf, withProject } from "../core/commands/stacks/record-project.ts";
-import { hasAssets } from "../core/commands/stacks/previous-files.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { hasAllBlobs } from "../images/config.ts";
-import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
-import { type Lifetime, previewExpiries, withLifetime } from "../core/commands/stacks/previews.ts";
-import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { RolloutState } from "../core/model/rollout.ts";
-import type { ServiceView } from "../contract/services.ts";
-import type { DeployView, StackView } from "../contract/stacks.ts";
+import type { IfMatch } from "#core/commands/change-set.ts";
+import { unchanged } from "#core/commands/command.ts";
+import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { ifStackUnchanged, stackIndex } from "#core/commands/if-match.ts";
+import { recordedProjectOf, withProject } from "#core/commands/stacks/record-project.ts";
+import { hasAssets } from "#core/commands/stacks/previous-files.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { hasAllBlobs } from "#images/config.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { type Lifetime, previewExpiries, withLifetime } from "#core/commands/stacks/previews.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { RolloutState } from "#core/model/rollout.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { DeployView, StackView } from "#contract/stacks.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
-import type * as contract from "../contract/stacks.ts";
+import type * as contract from "#contract/stacks.ts";
 import type { Actor } from "./context.ts";
 import { withImageDigests } from "./image-digests.ts";
 import { encryptSecrets } from "./secrets.ts";

@@ -1,8 +1,8 @@
 // Handles the API endpoints for the standby coordinator, which takes over if the primary coordinator fails. The witness
 // is a third node that decides which of the two is the primary.
 
-import type * as contract from "../contract/standby.ts";
-import { acceptMissingProtection } from "../core/commands/standby-protection.ts";
+import type * as contract from "#contract/standby.ts";
+import { acceptMissingProtection } from "#core/commands/standby-protection.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toNodeView } from "./node-views.ts";

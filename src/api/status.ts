@@ -3,18 +3,18 @@
 // dismisses the warnings left after the coordinator was restored from a backup.
 
 import packageJson from "../../package.json" with { type: "json" };
-import type * as contract from "../contract/status.ts";
-import { dismissRestoreWarnings } from "../core/commands/restore.ts";
-import { withAdminNotes } from "../core/confinement/hidden-texts.ts";
-import { currentVersion } from "../core/facts/current-version.ts";
-import { failedTaskOfRollback } from "../core/facts/failed-update.ts";
-import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
-import { findCluster, versionKey } from "../core/model/world.ts";
-import { causingNodeOf } from "../core/problems/causing-node.ts";
-import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
-import { placementProblems } from "../core/problems/placement.ts";
-import { groupMissing } from "../core/problems/restore.ts";
-import { addDataHostCommand } from "../core/facts/add-again.ts";
+import type * as contract from "#contract/status.ts";
+import { dismissRestoreWarnings } from "#core/commands/restore.ts";
+import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { failedTaskOfRollback } from "#core/facts/failed-update.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/tasks.ts";
+import { findCluster, versionKey } from "#core/model/world.ts";
+import { causingNodeOf } from "#core/problems/causing-node.ts";
+import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
+import { placementProblems } from "#core/problems/placement.ts";
+import { groupMissing } from "#core/problems/restore.ts";
+import { addDataHostCommand } from "#core/facts/add-again.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { recoveryOptionsOf, taskUnavailableVolumeHint } from "./data-hint.ts";
@@ -27,8 +27,8 @@ import { serviceViews } from "./service-views.ts";
 import { taskView } from "./task-views.ts";
 import { volumeDeletionViews } from "./volumes/volume-views.ts";
 import { volumeViews } from "./volumes/volume-views.ts";
-import { matchesStack } from "../core/model/stack-name.ts";
-import { pushShortfallBytes } from "../core/problems/coordinator.ts";
+import { matchesStack } from "#core/model/stack-name.ts";
+import { pushShortfallBytes } from "#core/problems/coordinator.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {

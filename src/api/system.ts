@@ -2,16 +2,16 @@
 // stream that CLI commands wait on.
 
 import packageJson from "../../package.json" with { type: "json" };
-import { confinementOfScopes } from "../auth/roles.ts";
-import { resolveService } from "../core/commands/resolve.ts";
-import { parseDurationMs } from "../core/model/duration.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { isId } from "../core/model/ids.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
-import type { AuditView, EventView, ProgressView, VersionView } from "../contract/system.ts";
-import { findCluster } from "../core/model/world.ts";
-import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
+import { confinementOfScopes } from "#auth/roles.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { isId } from "#core/model/ids.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { AuditEntry, DavitEvent } from "#core/model/records.ts";
+import type { AuditView, EventView, ProgressView, VersionView } from "#contract/system.ts";
+import { findCluster } from "#core/model/world.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { EventPage } from "./backend.ts";
 import { type Handlers, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
@@ -20,7 +20,7 @@ import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { progressView } from "./progress.ts";
 import { RoutePropagation } from "./route-propagation.ts";
-import type * as contract from "../contract/system.ts";
+import type * as contract from "#contract/system.ts";
 import { toIsoTime } from "./view-helpers.ts";
 
 /** Number of past events that are read at once while a client catches up. */

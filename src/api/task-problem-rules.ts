@@ -1,10 +1,10 @@
 // Lists the ways in which a task can be failing, each with its cause and a hint for the user. A task that is merely
 // starting, or waiting for another task, matches no rule. Pure.
 
-import type { FailureCause } from "../contract/services.ts";
-import { isOnHoldFor } from "../core/facts/blocked-volumes.ts";
-import { lacksDockerChains } from "../core/facts/docker-errors.ts";
-import { closedPortReason } from "../core/facts/served-ports.ts";
+import type { FailureCause } from "#contract/services.ts";
+import { isOnHoldFor } from "#core/facts/blocked-volumes.ts";
+import { lacksDockerChains } from "#core/facts/docker-errors.ts";
+import { closedPortReason } from "#core/facts/served-ports.ts";
 import {
   failureCauseOf,
   hasExhaustedRetries,
@@ -18,10 +18,10 @@ import {
   isStartFailure,
   isDownDuringEngineOutage,
   templateOf,
-} from "../core/facts/tasks.ts";
-import { isClusterImage } from "../core/model/image.ts";
-import type { Service, Task, TaskStatus } from "../core/model/records.ts";
-import type { World } from "../core/model/world.ts";
+} from "#core/facts/tasks.ts";
+import { isClusterImage } from "#core/model/image.ts";
+import type { Service, Task, TaskStatus } from "#core/model/records.ts";
+import type { World } from "#core/model/world.ts";
 import { placementHint } from "./placement-problem.ts";
 import { hasFailedUpdate } from "./update-problem.ts";
 

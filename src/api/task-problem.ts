@@ -1,10 +1,10 @@
 // Diagnoses a service from the current state of its active tasks, which are those that should run. Pure.
 
-import { engineDownCondition } from "../core/facts/nodes.ts";
-import { hasTerminated, isOnLostNode, taskName, templateOf } from "../core/facts/tasks.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Service, Task } from "../core/model/records.ts";
-import type { World } from "../core/model/world.ts";
+import { engineDownCondition } from "#core/facts/nodes.ts";
+import { hasTerminated, isOnLostNode, taskName, templateOf } from "#core/facts/tasks.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import type { World } from "#core/model/world.ts";
 import { taskUnavailableVolumeHint } from "./data-hint.ts";
 import { missingLabel } from "./placement-problem.ts";
 import type { ServiceProblem } from "./service-summary.ts";

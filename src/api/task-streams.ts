@@ -2,14 +2,14 @@
 // request needs permission to change the stack and is recorded in the audit log. A one-off is the temporary container
 // that `davit run` starts.
 
-import type * as contract from "../contract/task-streams.ts";
-import { createOneOff, createOneOffFromTemplate } from "../core/commands/one-off.ts";
-import { resolveService, resolveTask } from "../core/commands/resolve.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { isProgram } from "../core/model/program.ts";
-import type { HostStreamExit } from "../core/protocol/agent-api.ts";
-import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "../core/protocol/exec-frames.ts";
+import type * as contract from "#contract/task-streams.ts";
+import { createOneOff, createOneOffFromTemplate } from "#core/commands/one-off.ts";
+import { resolveService, resolveTask } from "#core/commands/resolve.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { isProgram } from "#core/model/program.ts";
+import type { HostStreamExit } from "#core/protocol/agent-api.ts";
+import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "#core/protocol/exec-frames.ts";
 import { type Handlers, requireStackAccess, writeAuditEntry } from "./bind.ts";
 import type { Actor, ApiContext } from "./context.ts";
 import type { ApiDependencies } from "./dependencies.ts";

@@ -1,6 +1,6 @@
 // Builds the API's views of tasks. A view combines the task's assignment with the status that its agent reported.
 
-import { engineDownCondition, isLost, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import { engineDownCondition, isLost, nodesWithOutdatedRoutes } from "#core/facts/nodes.ts";
 import {
   failureCauseOf,
   hasTerminated,
@@ -8,12 +8,12 @@ import {
   isUnreachableWithoutFailover,
   displayStateOf,
   taskName,
-} from "../core/facts/tasks.ts";
-import { compareText } from "../core/model/compare.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
-import type { TaskView } from "../contract/tasks.ts";
-import { versionKey, type World } from "../core/model/world.ts";
+} from "#core/facts/tasks.ts";
+import { compareText } from "#core/model/compare.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Node, Task, TaskState, TaskStatus } from "#core/model/records.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { versionKey, type World } from "#core/model/world.ts";
 import { toIsoTime } from "./view-helpers.ts";
 
 /** Builds the view of one task. */

@@ -1,19 +1,19 @@
 // Handles the API endpoints for tasks.
 
-import { nodesWithoutOneOffSupport } from "../core/commands/one-off.ts";
-import { rebalance } from "../core/commands/rebalance.ts";
-import { findByNameOrId, resolveService, resolveTask } from "../core/commands/resolve.ts";
-import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import type { Task } from "../core/model/records.ts";
+import { nodesWithoutOneOffSupport } from "#core/commands/one-off.ts";
+import { rebalance } from "#core/commands/rebalance.ts";
+import { findByNameOrId, resolveService, resolveTask } from "#core/commands/resolve.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Task } from "#core/model/records.ts";
 import type { TaskExecOptions } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bind.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { isHistoryQuery, logStream, lookUpOrFallback } from "./logs/log-stream.ts";
-import type * as contract from "../contract/tasks.ts";
+import type * as contract from "#contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { programOf } from "../core/model/program-name.ts";
+import { programOf } from "#core/model/program-name.ts";
 import { taskView, compareTasks } from "./task-views.ts";
 
 function describeExec(argv: readonly string[], node = "no node"): string {

@@ -1,13 +1,13 @@
 // Handles the API endpoints for traffic statistics, metrics and access logs.
 
-import { resolveService } from "../core/commands/resolve.ts";
-import { findProblems } from "../core/problems/find-problems.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { findProblems } from "#core/problems/find-problems.ts";
 import { accessLogStream } from "./access-log-stream.ts";
 import type { Handlers } from "./bind.ts";
 import { healthMetricLines } from "./health-metrics.ts";
 import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
-import type * as contract from "../contract/ingress.ts";
+import type * as contract from "#contract/ingress.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 

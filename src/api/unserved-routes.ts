@@ -1,9 +1,9 @@
 // Finds the routes of a service that no task answers because the route's port is closed. Pure.
 
-import { closedPortReason } from "../core/facts/served-ports.ts";
-import { isOnLostNode, taskName } from "../core/facts/tasks.ts";
-import type { TaskId } from "../core/model/ids.ts";
-import type { World } from "../core/model/world.ts";
+import { closedPortReason } from "#core/facts/served-ports.ts";
+import { isOnLostNode, taskName } from "#core/facts/tasks.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { World } from "#core/model/world.ts";
 import type { ServiceSummary } from "./service-summary.ts";
 
 type UnservedRoute = { readonly route: string; readonly taskId: TaskId; readonly reason: string };

@@ -1,16 +1,16 @@
 // Adds to the plan of a deployment the order in which each service replaces its tasks. It asks the planner's own rule,
 // on the state that the deployment leads to. Pure.
 
-import type { DeployStepView, UpdateOrderView } from "../contract/stacks.ts";
-import type { Command } from "../core/commands/command.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
-import { chosenOrderOf } from "../core/model/update-policy.ts";
-import { applyChanges, copyState, type World } from "../core/model/world.ts";
-import { ClusterView } from "../core/plan/cluster-view.ts";
-import { orderOf } from "../core/plan/rollout/order.ts";
-import { slotOf, type ServiceSnapshot } from "../core/plan/service-snapshot.ts";
-import { byName } from "../core/model/compare.ts";
-import { formatRoundedDuration } from "../core/facts/rollouts.ts";
+import type { DeployStepView, UpdateOrderView } from "#contract/stacks.ts";
+import type { Command } from "#core/commands/command.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import { chosenOrderOf } from "#core/model/update-policy.ts";
+import { applyChanges, copyState, type World } from "#core/model/world.ts";
+import { ClusterView } from "#core/plan/cluster-view.ts";
+import { orderOf } from "#core/plan/rollout/order.ts";
+import { slotOf, type ServiceSnapshot } from "#core/plan/service-snapshot.ts";
+import { byName } from "#core/model/compare.ts";
+import { formatRoundedDuration } from "#core/facts/rollouts.ts";
 
 const KILLED_EXIT_CODE = 137;
 

@@ -1,11 +1,11 @@
 // Diagnoses an update or a rollback that a failure has paused, and says how to go on from there. Pure.
 
-import { editsAfterLastVersion } from "../core/commands/checks/check-edited-files.ts";
-import { rollbackCommandFor } from "../core/commands/stacks/rollback-stack.ts";
-import { hasRecovered } from "../core/facts/recovery.ts";
-import { isPausedByFailure } from "../core/facts/rollouts.ts";
-import type { Service } from "../core/model/records.ts";
-import { versionKey, type World } from "../core/model/world.ts";
+import { editsAfterLastVersion } from "#core/commands/checks/check-edited-files.ts";
+import { rollbackCommandFor } from "#core/commands/stacks/rollback-stack.ts";
+import { hasRecovered } from "#core/facts/recovery.ts";
+import { isPausedByFailure } from "#core/facts/rollouts.ts";
+import type { Service } from "#core/model/records.ts";
+import { versionKey, type World } from "#core/model/world.ts";
 import type { ServiceProblem } from "./service-summary.ts";
 
 export function hasFailedUpdate({ state }: World, { id }: Service): boolean {

@@ -3,14 +3,14 @@
 // So after a restart, older layers count against no token. Like the layers of any interrupted push, they are deleted
 // after a day.
 
-import { isAllowed, stackOfScopes } from "../auth/roles.ts";
-import { limitSettingsOf } from "../core/commands/limits.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { blobsOf, type ImageBlob } from "../core/model/image.ts";
-import { formatAmount, limitHint, limitOf, LIMITS } from "../core/model/limits.ts";
-import { UPLOAD_RETENTION_MS } from "../images/blob-store.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Log } from "../ports/log.ts";
+import { isAllowed, stackOfScopes } from "#auth/roles.ts";
+import { limitSettingsOf } from "#core/commands/limits.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { blobsOf, type ImageBlob } from "#core/model/image.ts";
+import { formatAmount, limitHint, limitOf, LIMITS } from "#core/model/limits.ts";
+import { UPLOAD_RETENTION_MS } from "#images/blob-store.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { Backend } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import type { OpenStreams } from "./open-streams.ts";

@@ -1,13 +1,13 @@
 // Makes room for an upload that the coordinator or its standby would refuse. First the node on that host drops what it
 // can fetch again. Only if that is not enough, old stored images go. A token displaces only images that it may remove.
 
-import { isAllowed } from "../auth/roles.ts";
-import { dropImagesForSpace } from "../core/commands/image-space.ts";
-import { reasonOf } from "../core/model/errors.ts";
-import type { ImageBlob } from "../core/model/image.ts";
-import { SerialQueue } from "../core/model/serial-queue.ts";
-import { deleteUnusedLayers } from "../images/unused-layers.ts";
-import type { Log } from "../ports/log.ts";
+import { isAllowed } from "#auth/roles.ts";
+import { dropImagesForSpace } from "#core/commands/image-space.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ImageBlob } from "#core/model/image.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { deleteUnusedLayers } from "#images/unused-layers.ts";
+import type { Log } from "#ports/log.ts";
 import type { Backend } from "./backend.ts";
 import type { Actor } from "./context.ts";
 

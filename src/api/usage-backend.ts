@@ -1,10 +1,10 @@
 // Defines the interface through which the API reads resource usage from the coordinator. Calls succeed even if a node
 // does not respond.
 
-import type { UsageHistoryView, UsageView } from "../contract/usage.ts";
-import type { Node } from "../core/model/records.ts";
-import type { UsageReading } from "../core/model/usage-counters.ts";
-import type { ErrorsByRoute } from "../core/usage/route-errors.ts";
+import type { UsageHistoryView, UsageView } from "#contract/usage.ts";
+import type { Node } from "#core/model/records.ts";
+import type { UsageReading } from "#core/model/usage-counters.ts";
+import type { ErrorsByRoute } from "#core/usage/route-errors.ts";
 
 /** The usage counters of a node, or a string that explains why they are missing. */
 export type NodeReading = { readonly node: Node; readonly reading: UsageReading | string };

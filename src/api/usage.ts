@@ -1,10 +1,10 @@
 // Handles the API endpoints for current and past resource usage.
 
-import type * as contract from "../contract/usage.ts";
-import { findByNameOrId, resolveService } from "../core/commands/resolve.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { State } from "../core/model/world.ts";
-import { CLUSTER_SERIES_KEY } from "../core/usage/history.ts";
+import type * as contract from "#contract/usage.ts";
+import { findByNameOrId, resolveService } from "#core/commands/resolve.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { State } from "#core/model/world.ts";
+import { CLUSTER_SERIES_KEY } from "#core/usage/history.ts";
 import type { Handlers } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 

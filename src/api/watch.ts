@@ -3,11 +3,11 @@
 // compared once for all watchers. Only the list of problems is filtered, for tokens that are limited to a stack.
 // Without watchers, nothing runs and no state is kept.
 
-import type { ClusterProblem } from "../contract/status.ts";
-import type { UsageView } from "../contract/usage.ts";
-import type * as contract from "../contract/watch.ts";
-import { reasonOf } from "../core/model/errors.ts";
-import { Loop } from "../ports/loop.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import type { UsageView } from "#contract/usage.ts";
+import type * as contract from "#contract/watch.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { Loop } from "#ports/loop.ts";
 import type { Handlers } from "./bind.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import { certificateViews } from "./certificate-views.ts";

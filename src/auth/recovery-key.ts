@@ -4,9 +4,9 @@
 // letters that look like digits.
 
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
-import { DavitError } from "../core/model/errors.ts";
-import type { StateBackupHeader } from "../core/model/state-backup.ts";
-import type { Random } from "../ports/random.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { StateBackupHeader } from "#core/model/state-backup.ts";
+import type { Random } from "#ports/random.ts";
 
 /** Crockford's base 32. */
 const ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";

@@ -1,8 +1,8 @@
 // Maps each role to its scopes (the permissions signed into a token), and checks whether scopes allow a requested kind
 // of access. Pure.
 
-import type { Role, UserToken } from "../core/model/records.ts";
-import { matchesStack } from "../core/model/stack-name.ts";
+import type { Role, UserToken } from "#core/model/records.ts";
+import { matchesStack } from "#core/model/stack-name.ts";
 
 const CONFINED_PREFIX = "api:confined:";
 

@@ -2,8 +2,8 @@
 // call, so key rotation needs no restart.
 
 import { importJWK, type JWK, SignJWT } from "jose";
-import { DavitError } from "../core/model/errors.ts";
-import type { Claims, Signer } from "../ports/signer.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Claims, Signer } from "#ports/signer.ts";
 import { ALGORITHM } from "./keys.ts";
 
 export type SigningKey = {

@@ -3,8 +3,8 @@
 // `unauthenticated` error.
 
 import { compactVerify, decodeProtectedHeader, importJWK, type JWK } from "jose";
-import { DavitError } from "../core/model/errors.ts";
-import type { Claims, Verifier } from "../ports/signer.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Claims, Verifier } from "#ports/signer.ts";
 import { ALGORITHM } from "./keys.ts";
 
 /** The maximum length of a token. Longer tokens are rejected without parsing. davit's tokens are under 1 KiB. */

@@ -4,15 +4,15 @@
 
 import { calculateJwkThumbprint, exportJWK, FlattenedSign, importPKCS8, type JWK } from "jose";
 import { createHash, createPublicKey } from "node:crypto";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import {
   type CertificateIssuer,
   IssueRefusedError,
   type IssueRequest,
   type ChallengeResponse,
   type RenewalInfo,
-} from "../ports/certificate-issuer.ts";
-import type { Clock } from "../ports/clock.ts";
+} from "#ports/certificate-issuer.ts";
+import type { Clock } from "#ports/clock.ts";
 import { renewalIdOf } from "./inspect.ts";
 import { certificateRequest } from "./x509.ts";
 

@@ -1,8 +1,8 @@
 // Runs the user's hook program that creates and removes DNS records for DNS-01 challenges.
 
 import { spawn } from "node:child_process";
-import { DavitError } from "../core/model/errors.ts";
-import type { DnsHook } from "../ports/certificate-issuer.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { DnsHook } from "#ports/certificate-issuer.ts";
 
 /** Timeout of the hook. It is long because the hook itself waits for the records to propagate. */
 const HOOK_TIMEOUT_MS = 300_000;

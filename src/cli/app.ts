@@ -2,7 +2,7 @@
 
 import { type Application, buildApplication, buildRouteMap, text_en, version as versionFlag } from "@stricli/core";
 import packageJson from "../../package.json" with { type: "json" };
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { toArgumentError } from "./bad-arguments.ts";
 import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import { CONTEXT_COMMANDS } from "./clusters/commands.ts";

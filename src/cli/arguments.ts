@@ -1,7 +1,7 @@
 // Preprocesses the command line before the parser runs: extracts --host and --context, detects --json (for error
 // output), rewrites `help`, and marks where davit's own flags end in `exec`, `run` and `docker`. Pure.
 
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { moveGlobalFlags, rejectUnsupportedFlags } from "./compose-arguments.ts";
 

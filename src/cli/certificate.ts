@@ -3,8 +3,8 @@
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { textOfFile } from "../compose/tree/disk.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { textOfFile } from "#compose/tree/disk.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { completeCertificateNames, singleRefArgument } from "./refs.ts";

@@ -1,7 +1,7 @@
 // Adapts command lines that are written in the style of Docker Compose. It moves Compose's global flags so that they
 // follow the command name, and gives hints for Compose flags that davit does not have. Pure.
 
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /** The flags that Docker Compose takes before the command, with their long names. All have a value. */
 const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([

@@ -3,22 +3,22 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
-import type { LoadResult, LoadInput } from "../compose/load.ts";
-import type { BuildSpec } from "../compose/spec/build.ts";
-import type { SecretSource } from "../compose/spec/secrets.ts";
-import type { DeployedPaths, WritableFolder } from "../compose/spec/local-mounts.ts";
-import { textOfFile } from "../compose/tree/disk.ts";
-import { parseEnvFile } from "../compose/tree/env-file.ts";
-import type { SourceFile } from "../compose/tree/assemble.ts";
-import type { Variables } from "../compose/tree/interpolate.ts";
-import type { MapNode, Problem } from "../compose/tree/node.ts";
-import type { LocalProject } from "../core/facts/stack-projects.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { supports } from "../core/model/features.ts";
-import { START_AUTO } from "../core/model/function-files.ts";
-import type { StackSpec } from "../core/model/service-spec.ts";
-import type { PackedFolder } from "../core/model/stored-folder.ts";
-import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
+import type { LoadResult, LoadInput } from "#compose/load.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import type { SecretSource } from "#compose/spec/secrets.ts";
+import type { DeployedPaths, WritableFolder } from "#compose/spec/local-mounts.ts";
+import { textOfFile } from "#compose/tree/disk.ts";
+import { parseEnvFile } from "#compose/tree/env-file.ts";
+import type { SourceFile } from "#compose/tree/assemble.ts";
+import type { Variables } from "#compose/tree/interpolate.ts";
+import type { MapNode, Problem } from "#compose/tree/node.ts";
+import type { LocalProject } from "#core/facts/stack-projects.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import { START_AUTO } from "#core/model/function-files.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import type { PackedFolder } from "#core/model/stored-folder.ts";
+import { isStackName, STACK_NAME_RULE } from "#core/model/stack-name.ts";
 import { readContexts } from "./clusters/saved-contexts.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
 import { type CliContext, printInfo } from "./context.ts";
@@ -88,7 +88,7 @@ export async function readCompose(
 ): Promise<ComposeResult> {
   const [loadResult, { renderWarnings }] = await Promise.all([
     loadCompose(context, flags, findVolumes),
-    import("../compose/diagnostics.ts"),
+    import("#compose/diagnostics.ts"),
   ]);
   for (const warning of renderWarnings(loadResult.warnings)) printInfo(context, `warning: ${warning}`);
   const {
@@ -136,7 +136,7 @@ export async function loadCompose(
     );
   const { input, warnings, env } = source;
   const bundles = new Map<string, BundleResult>();
-  const { name, isNamedAfterFolder, contextName } = (await import("../compose/load.ts")).loadStackName(input);
+  const { name, isNamedAfterFolder, contextName } = (await import("#compose/load.ts")).loadStackName(input);
   const findForms = async (): Promise<DeployedForms | undefined> => {
     if (findVolumes === undefined || !isStackName(name)) return undefined;
     context.cluster.requireContext(contextName);
@@ -172,7 +172,7 @@ export async function loadCompose(
 export async function findStackName(context: CliContext, flags: ComposeFlags): Promise<string | undefined> {
   const source = await readInput(context, flags);
   if (source === undefined) return flags.name ?? (context.env["COMPOSE_PROJECT_NAME"] || undefined);
-  const { loadStackName } = await import("../compose/load.ts");
+  const { loadStackName } = await import("#compose/load.ts");
   const { name, contextName, problems } = loadStackName(source.input);
   context.cluster.requireContext(contextName);
   const blockingProblems = problems.filter(({ path }) => flags.name === undefined || path === "x-davit.context");
@@ -190,7 +190,7 @@ export async function findStackOfFolder(
 ): Promise<(LocalProject & { readonly name: string; readonly serviceKeys: readonly string[] }) | undefined> {
   const source = await readInput(context, flags);
   if (source === undefined) return undefined;
-  const { loadStackName } = await import("../compose/load.ts");
+  const { loadStackName } = await import("#compose/load.ts");
   const { name, isNamedAfterFolder, serviceKeys, contextName, problems } = loadStackName(source.input);
   if (problems.length > 0) return undefined;
   context.cluster.requireContext(contextName);
@@ -207,7 +207,7 @@ export async function preferComposeFileCluster(context: CliContext): Promise<voi
     if (readContexts(context.env).contexts.length === 0 || context.env["COMPOSE_FILE"] === "-") return;
     const source = await readInput(context, {});
     if (source === undefined) return;
-    const { contextName } = (await import("../compose/load.ts")).loadStackName(source.input);
+    const { contextName } = (await import("#compose/load.ts")).loadStackName(source.input);
     if (contextName !== undefined) context.cluster.setDefaultContext(contextName);
   } catch (error) {
     // Ignore an invalid contexts file or Compose file here. A command that needs the file reports the error itself.
@@ -223,7 +223,7 @@ export async function hasComposeFile(context: CliContext, flags: ComposeFlags): 
 export async function findStackWithService(context: CliContext, serviceKey: string): Promise<string | undefined> {
   const source = await readInput(context, {});
   if (source === undefined) return undefined;
-  const { loadStackName } = await import("../compose/load.ts");
+  const { loadStackName } = await import("#compose/load.ts");
   const { name, serviceKeys, contextName, problems } = loadStackName(source.input);
   if (problems.length > 0 || !serviceKeys.includes(serviceKey)) return undefined;
   context.cluster.requireContext(contextName);
@@ -297,7 +297,7 @@ export async function loadWithBundles(
   findForms?: () => Promise<DeployedForms | undefined>,
   omitsIgnored = false,
 ): Promise<LoadResult> {
-  const { loadStack } = await import("../compose/load.ts");
+  const { loadStack } = await import("#compose/load.ts");
   const functions = new Map<string, readonly [path: string, start: string | undefined, hasData: boolean]>();
   const loadResult = loadStack({
     ...input,

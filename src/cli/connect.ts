@@ -6,11 +6,11 @@ import { homedir, hostname } from "node:os";
 import { dirname, join } from "node:path";
 import type { Duplex } from "node:stream";
 import packageJson from "../../package.json" with { type: "json" };
-import type { ClientTarget } from "../client/transport.ts";
-import type { DavitClient } from "../client/types.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { SshFiles } from "../ssh/config/resolve.ts";
-import { INSTALLED_SOCKET } from "../ssh/paths.ts";
+import type { ClientTarget } from "#client/transport.ts";
+import type { DavitClient } from "#client/types.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { SshFiles } from "#ssh/config/resolve.ts";
+import { INSTALLED_SOCKET } from "#ssh/paths.ts";
 import type { Cluster } from "./clusters/choose-cluster.ts";
 import type { Environment } from "./clusters/saved-contexts.ts";
 
@@ -83,7 +83,7 @@ export async function connectTo(
   savedToken?: string,
   onWait?: (message: string) => void,
 ): Promise<DavitClient> {
-  const { createClient } = await import("../client/client.ts");
+  const { createClient } = await import("#client/client.ts");
   const targets = await Promise.all([address].flat().map((each) => targetOf(each, env, savedToken)));
   return createClient(targets, { userAgent: `davit/${packageJson.version}`, person: personOf(env), onWait });
 }
@@ -107,7 +107,7 @@ async function targetOf(
     case "relay": {
       const displayAddress = `ssh+token://${address.target}`;
       const token = requireToken(displayAddress, env, savedToken);
-      const { openRelay } = await import("../ssh/user-shell.ts");
+      const { openRelay } = await import("#ssh/user-shell.ts");
       return { ...(await sshTarget(address.target, env, () => openRelay(address.target, env))), displayAddress, token };
     }
     case "ssh":
@@ -120,7 +120,7 @@ async function sshTarget(
   env: Environment,
   connect: () => Promise<SshLink>,
 ): Promise<Extract<ClientTarget, { kind: "dial" }>> {
-  const { keyring } = (await import("../ssh/user-logins.ts")).userLoginsOf(env);
+  const { keyring } = (await import("#ssh/user-logins.ts")).userLoginsOf(env);
   const hasWaitedWithin = (periodMs: number): boolean => keyring.hasWaitedWithin(periodMs);
   return { kind: "dial", dial: sshDialer(target, connect), hasWaitedWithin, displayAddress: `ssh://${target}` };
 }
@@ -169,8 +169,8 @@ export async function openSocket(
   address: Extract<CoordinatorAddress, { kind: "ssh" }>,
   env: Environment,
 ): Promise<SshLink & { readonly close: () => void }> {
-  const { connectWithUserFiles } = await import("../ssh/user-shell.ts");
-  const { socketDialer } = await import("../ssh/dial.ts");
+  const { connectWithUserFiles } = await import("#ssh/user-shell.ts");
+  const { socketDialer } = await import("#ssh/dial.ts");
   const { findRemoteSocket } = await import("./remote-socket.ts");
   const connection = await connectWithUserFiles(address.target, env, address.sshFiles);
   const path = await findRemoteSocket(connection, address.path);

@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import { reasonOf } from "../core/model/errors.ts";
+import { reasonOf } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "./context.ts";
 
 /** Prints a message if no browser can be started. Returns a function that removes the redirect file. */

@@ -2,12 +2,12 @@
 // a host name of the ingress, show its state, create invitation links, and disable the dashboard.
 
 import { buildCommand } from "@stricli/core";
-import type { DavitClient } from "../client/types.ts";
-import type { TokenView } from "../contract/access.ts";
-import type { DashboardView } from "../contract/dashboard.ts";
-import { MAX_INVITATION_LIFETIME_S } from "../core/model/dashboard.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { Role } from "../core/model/records.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { TokenView } from "#contract/access.ts";
+import type { DashboardView } from "#contract/dashboard.ts";
+import { MAX_INVITATION_LIFETIME_S } from "#core/model/dashboard.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Role } from "#core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "./flags.ts";

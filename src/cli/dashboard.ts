@@ -1,7 +1,7 @@
 // Defines `davit dashboard`, which by default serves the dashboard on this machine until Ctrl-C.
 
 import { buildCommand, buildRouteMap } from "@stricli/core";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "./context.ts";
 import { DASHBOARD_SHARING_COMMANDS } from "./dashboard-sharing.ts";
 import { booleanFlag, parsedFlag } from "./flags.ts";
@@ -25,14 +25,14 @@ const dashboardOpen = buildCommand<DashboardFlags, [], CliContext>({
     // Make one request first, so that a wrong address or token is reported here and not in the browser.
     await client("GET /v1/version");
     const [{ serveDashboard }, { loadAssets }, { openBrowser }] = await Promise.all([
-      import("../dashboard/server.ts"),
-      import("../dashboard/assets.ts"),
+      import("#dashboard/server.ts"),
+      import("#dashboard/assets.ts"),
       import("./dashboard-browser.ts"),
     ]);
     const server = serveDashboard({
       client,
       loadUpload: async (upload) =>
-        (await import("../dashboard/load-upload.ts")).loadUpload(upload, await this.loadNextRunTime()),
+        (await import("#dashboard/load-upload.ts")).loadUpload(upload, await this.loadNextRunTime()),
       assets: await loadAssets(),
       port,
       onLogin: () => {

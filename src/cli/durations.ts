@@ -1,7 +1,7 @@
 // Parses durations such as "90s", "5m", "1h" and "7d". Pure.
 
-import { parseDurationMs } from "../core/model/duration.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /** The longest delay that setTimeout supports: 24.8 days. */
 const MAX_MS = 0x7fff_ffff;

@@ -2,7 +2,7 @@
 // that a task could not be placed or a rollout failed. `detached` means that the user stopped waiting with Ctrl-C.
 // Pure.
 
-import type { ErrorCode } from "../core/model/errors.ts";
+import type { ErrorCode } from "#core/model/errors.ts";
 
 export const EXIT = {
   ok: 0,

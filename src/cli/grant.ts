@@ -2,9 +2,9 @@
 // such as a host name or a port.
 
 import { buildCommand } from "@stricli/core";
-import type { StackGrantsView } from "../contract/grants.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { GRANT_KINDS, mayControlNode, renderGrants } from "../core/model/grants.ts";
+import type { StackGrantsView } from "#contract/grants.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { GRANT_KINDS, mayControlNode, renderGrants } from "#core/model/grants.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { variadicRefArgument, completeStackNames } from "./refs.ts";
 import { renderTable, tableWidth } from "./render/table.ts";

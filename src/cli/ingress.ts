@@ -2,15 +2,15 @@
 // logs, and set the trusted load balancers.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../core/model/errors.ts";
-import type { TrustedProxies } from "../core/model/ingress.ts";
-import type { TrafficStats } from "../core/model/traffic-stats.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { TrustedProxies } from "#core/model/ingress.ts";
+import type { TrafficStats } from "#core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { booleanFlag } from "./flags.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeServiceNames, optionalRefArgument } from "./refs.ts";
 import { renderTable, tableWidth, truncatedInPipe } from "./render/table.ts";
-import { formatBytes } from "../core/model/format-bytes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "./logs/flags.ts";
 import { printLogs } from "./logs/print.ts";
 

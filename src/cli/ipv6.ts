@@ -1,7 +1,7 @@
 // Defines the `davit ipv6` commands, which show and set whether the cluster answers clients over IPv6.
 
 import { buildCommand } from "@stricli/core";
-import type { Ipv6View } from "../contract/ipv6.ts";
+import type { Ipv6View } from "#contract/ipv6.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 
 type Flags = { readonly json: boolean };

@@ -1,11 +1,11 @@
 // Defines the `davit job` commands: list, run and cancel jobs, show their runs and logs, suspend and resume them.
 
 import { buildCommand } from "@stricli/core";
-import type { JobView, RunView } from "../contract/jobs.ts";
-import type { TaskView } from "../contract/tasks.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { MAX_MISSED_COUNT } from "../core/model/job.ts";
-import { optionalField } from "../core/model/optional-field.ts";
+import type { JobView, RunView } from "#contract/jobs.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { MAX_MISSED_COUNT } from "#core/model/job.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag } from "./flags.ts";
@@ -13,7 +13,7 @@ import { waitForOperation } from "./poll.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { completeJobNames } from "./refs.ts";
 import { renderTable, tableWidth, truncatedInPipe } from "./render/table.ts";
-import { formatAge, formatDuration } from "../client/units.ts";
+import { formatAge, formatDuration } from "#client/units.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "./logs/flags.ts";
 import { printLogs } from "./logs/print.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";

@@ -1,6 +1,6 @@
 // Parses label and environment variable arguments. `key=value` sets a label, and `key-` removes it. Pure.
 
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /** Parses key=value arguments. Throws `invalid_input`. */
 export function parseLabels(texts: readonly string[]): Readonly<Record<string, string>> {

@@ -1,10 +1,10 @@
 // Defines `davit limits`, which shows the limits and the usage of stacks and tokens. An admin can change the limits.
 
 import { buildCommand } from "@stricli/core";
-import { parseBytes } from "../compose/spec/values.ts";
-import type { LimitsView } from "../contract/limits.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { formatAmount, LIMIT_NAMES, type LimitName, LIMITS } from "../core/model/limits.ts";
+import { parseBytes } from "#compose/spec/values.ts";
+import type { LimitsView } from "#contract/limits.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { formatAmount, LIMIT_NAMES, type LimitName, LIMITS } from "#core/model/limits.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "./context.ts";
 import { stringFlag } from "./flags.ts";
 import { renderTable, tableWidth } from "./render/table.ts";

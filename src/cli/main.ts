@@ -1,8 +1,8 @@
 // Runs a CLI command in this process, and returns its exit code once all output is written.
 
 import { writeSync } from "node:fs";
-import type { NextRunTime } from "../core/model/job.ts";
-import { writeStdout } from "../system/standard-output.ts";
+import type { NextRunTime } from "#core/model/job.ts";
+import { writeStdout } from "#system/standard-output.ts";
 import type { CliContext } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
 import { createProcessContext, type WriteOut } from "./process-context.ts";
@@ -56,7 +56,7 @@ function createRunOptions({ restorer, upCommandHelp }: CoordinatorDependencies, 
 }
 
 async function loadNextRunTime(): Promise<NextRunTime> {
-  const { createNextRunCalculator } = await import("../system/calendar.ts");
+  const { createNextRunCalculator } = await import("#system/calendar.ts");
   return createNextRunCalculator();
 }
 

@@ -3,16 +3,16 @@
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { NOTIFICATION_CHANNEL_KINDS, type NotificationChannelKind } from "../contract/constants.ts";
-import type { NotificationChannelView } from "../contract/notifications.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { NOTIFICATION_CHANNEL_KINDS, type NotificationChannelKind } from "#contract/constants.ts";
+import type { NotificationChannelView } from "#contract/notifications.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { completeChannelNames, variadicRefArgument } from "./refs.ts";
 import { renderTable, tableWidth } from "./render/table.ts";
-import { formatAge } from "../client/units.ts";
+import { formatAge } from "#client/units.ts";
 
 type JsonFlags = { readonly json: boolean };
 type AddFlags = JsonFlags & { readonly name?: string; readonly file?: string; readonly replace: boolean };

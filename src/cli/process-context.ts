@@ -3,18 +3,18 @@
 import { createReadStream, fstatSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
-import type { DavitClient } from "../client/types.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { limited } from "../images/streams.ts";
-import { NODE_FILE } from "../ssh/paths.ts";
-import { MAX_TIMEOUT_MS } from "../ports/clock.ts";
+import type { DavitClient } from "#client/types.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { limited } from "#images/streams.ts";
+import { NODE_FILE } from "#ssh/paths.ts";
+import { MAX_TIMEOUT_MS } from "#ports/clock.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { addressesOf, connectTo, type CoordinatorAddress, needsToken } from "./connect.ts";
 import { type CliContext, columnsOf, type StreamName, type Terminal } from "./context.ts";
 import { throwIfOnlyNode } from "./node/local-node.ts";
 import { wrapLines } from "./render/wrap.ts";
-import { waitingForRateLimit } from "../ports/rate-limit.ts";
+import { waitingForRateLimit } from "#ports/rate-limit.ts";
 
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };

@@ -13,8 +13,8 @@ import {
   statSync,
 } from "node:fs";
 import { join } from "node:path";
-import type { FolderContents } from "../compose/tree/disk.ts";
-import { reasonOf } from "../core/model/errors.ts";
+import type { FolderContents } from "#compose/tree/disk.ts";
+import { reasonOf } from "#core/model/errors.ts";
 import {
   FOLDER_ROOT,
   type FolderEntry,
@@ -22,8 +22,8 @@ import {
   MAX_FOLDER_ENTRIES,
   MAX_FOLDER_FILES,
   PLACEHOLDERS,
-} from "../core/model/folder-contents.ts";
-import { type LocalEntry, MAX_MOUNTED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../core/model/stored-folder.ts";
+} from "#core/model/folder-contents.ts";
+import { type LocalEntry, MAX_MOUNTED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "#core/model/stored-folder.ts";
 
 const PERMISSION_BITS = 0o777;
 

@@ -1,7 +1,7 @@
 // Defines positional arguments that many commands share (names or IDs of nodes, services and so on), and their shell
 // completion.
 
-import type { DavitClient } from "../client/types.ts";
+import type { DavitClient } from "#client/types.ts";
 import type { CliContext } from "./context.ts";
 
 /** Returns names for shell completion. */

@@ -1,7 +1,7 @@
 // Defines the `davit registry` commands, which manage the credentials that nodes use to pull images.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";

@@ -2,13 +2,13 @@
 // so other users reach it through sudo, which runs once for each SSH connection.
 
 import type { Writable } from "node:stream";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { Connection } from "../ssh/connection.ts";
-import { dialSocket, runUntilClosed } from "../ssh/dial.ts";
-import { INSTALLED_SOCKET } from "../ssh/paths.ts";
-import { rootArgv } from "../ssh/quote.ts";
-import { scriptArgv } from "../ssh/script.ts";
-import { formatTarget } from "../ssh/target.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Connection } from "#ssh/connection.ts";
+import { dialSocket, runUntilClosed } from "#ssh/dial.ts";
+import { INSTALLED_SOCKET } from "#ssh/paths.ts";
+import { rootArgv } from "#ssh/quote.ts";
+import { scriptArgv } from "#ssh/script.ts";
+import { formatTarget } from "#ssh/target.ts";
 import findSocketScript from "./find-socket.sh" with { type: "text" };
 import sudoSocketScript from "./sudo-socket.sh" with { type: "text" };
 

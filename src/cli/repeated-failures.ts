@@ -2,8 +2,8 @@
 // three times in a row for the same reason. Only the command ends; the task keeps restarting. A migration has its own
 // limit. Pure.
 
-import type { ProgressView } from "../contract/system.ts";
-import type { TaskView } from "../contract/tasks.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { hasAttemptFailed } from "./render/tasks.ts";
 
 /** With the default restart delay, the third failure comes a few seconds after the first. */

@@ -1,12 +1,12 @@
 // Defines the `davit rollout` commands: list rollouts, control a running one, and show a service's version history.
 
 import { buildCommand } from "@stricli/core";
-import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
-import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
+import type { RolloutView, VersionHistoryView } from "#contract/rollouts.ts";
+import { joinDifferences } from "#core/commands/stacks/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { singleServiceArgument } from "./project/short-names.ts";
 import { renderTable, tableWidth, truncate, truncatedInPipe } from "./render/table.ts";
-import { formatAge, shortImage } from "../client/units.ts";
+import { formatAge, shortImage } from "#client/units.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
 import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 

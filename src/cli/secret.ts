@@ -3,7 +3,7 @@
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";

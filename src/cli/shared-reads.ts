@@ -1,7 +1,7 @@
 // Lets the steps of a command share the answers to their reads. A command can then send all its reads at once, which
 // takes one round trip, while each step still asks for what it needs.
 
-import type { CallRoute, DavitClient } from "../client/types.ts";
+import type { CallRoute, DavitClient } from "#client/types.ts";
 import type { CliContext } from "./context.ts";
 
 /** After a question or a build, the cluster is read again. */

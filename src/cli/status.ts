@@ -2,8 +2,8 @@
 // shows the state of the coordinator's controllers (its background loops).
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../core/model/errors.ts";
-import { RUNTIME_DIR } from "../ssh/paths.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { RUNTIME_DIR } from "#ssh/paths.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { booleanFlag } from "./flags.ts";
 import {

@@ -1,9 +1,9 @@
 // Reads and describes the lifetime and role of a token or of an invitation to the dashboard.
 
-import type { TokenView } from "../contract/access.ts";
-import { DavitError } from "../core/model/errors.ts";
+import type { TokenView } from "#contract/access.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "./context.ts";
-import { parseDurationMs } from "../core/model/duration.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
 
 /**
  * Warns that a deployer token without `--confined` can become root on the nodes. Users expect an admin to have root

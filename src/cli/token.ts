@@ -1,15 +1,15 @@
 // Defines the `davit token` commands, which manage tokens for the HTTP API.
 
 import { buildCommand } from "@stricli/core";
-import type { TokenView } from "../contract/access.ts";
-import type { Role } from "../core/model/records.ts";
+import type { TokenView } from "#contract/access.ts";
+import type { Role } from "#core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { matchesStack } from "../core/model/stack-name.ts";
+import { matchesStack } from "#core/model/stack-name.ts";
 import { booleanFlag, stringFlag } from "./flags.ts";
 import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeTokenNames } from "./refs.ts";
 import { renderTable, tableWidth } from "./render/table.ts";
-import { formatAge, shortId } from "../client/units.ts";
+import { formatAge, shortId } from "#client/units.ts";
 import { warnOfUnconfinedDeployer, describeRole, parseLifetimeSeconds } from "./token-options.ts";
 
 type CreateFlags = {

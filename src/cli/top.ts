@@ -2,9 +2,9 @@
 // until Ctrl-C; otherwise it prints once.
 
 import { buildCommand } from "@stricli/core";
-import type { DavitClient } from "../client/types.ts";
-import type { UsageView } from "../contract/usage.ts";
-import { DavitError, rethrowAsTooOld } from "../core/model/errors.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { UsageView } from "#contract/usage.ts";
+import { DavitError, rethrowAsTooOld } from "#core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "./context.ts";
 import { booleanFlag } from "./flags.ts";
 import { serviceParser } from "./project/short-names.ts";

@@ -2,8 +2,8 @@
 // command, a command of that name in another group, or the most similar name. Pure.
 
 import type { RouteMap } from "@stricli/core";
-import { DavitError } from "../core/model/errors.ts";
-import { closestMatch } from "../core/model/closest-match.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { closestMatch } from "#core/model/closest-match.ts";
 import { formatChoices } from "./bad-arguments.ts";
 import type { CliContext } from "./context.ts";
 

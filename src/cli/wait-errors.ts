@@ -1,10 +1,10 @@
 // Builds the error with which a waiting command ends: what has failed, the output of its tasks, and what to do next.
 // Pure.
 
-import { formatDuration } from "../client/units.ts";
-import type { ProgressView } from "../contract/system.ts";
-import type { TaskView } from "../contract/tasks.ts";
-import { DavitError, type ErrorDetail } from "../core/model/errors.ts";
+import { formatDuration } from "#client/units.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { DavitError, type ErrorDetail } from "#core/model/errors.ts";
 import { hasAttemptFailed } from "./render/tasks.ts";
 
 /** The command to suggest. By default only the failed service is rolled back; false suggests none. */

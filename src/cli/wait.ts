@@ -1,10 +1,10 @@
 // Waits for services to converge (reach their desired state) and shows their progress. The wait also ends on a failure,
 // a timeout or Ctrl-C. In those cases, the command prints what the user can do next.
 
-import type { ServiceView } from "../contract/services.ts";
-import type { ProgressView } from "../contract/system.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { ProgressView } from "#contract/system.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { booleanFlag, parsedFlag } from "./flags.ts";

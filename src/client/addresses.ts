@@ -1,10 +1,10 @@
 // Chooses by a health check which of the addresses of a primary coordinator and its standby gets a request.
 
-import type { HealthView } from "../contract/system.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import type { HealthView } from "#contract/system.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { Transport } from "./transport.ts";
-import { RateLimitError } from "../ports/rate-limit.ts";
+import { RateLimitError } from "#ports/rate-limit.ts";
 
 export type FailoverOptions = {
   readonly nowMs: () => number;

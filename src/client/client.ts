@@ -2,13 +2,13 @@
 // have their own methods. This file imports only types from the API definition, so that CLI commands do not have to
 // load its schemas.
 
-import type { ResponseOf } from "../contract/api.ts";
-import type { JoinProgress, JoinResult, NodeView } from "../contract/nodes.ts";
-import type { EventView, ProgressView } from "../contract/system.ts";
-import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
-import type { VolumeView } from "../contract/volumes.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { validateTarStream } from "../core/protocol/tar-validation.ts";
+import type { ResponseOf } from "#contract/api.ts";
+import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes.ts";
+import type { EventView, ProgressView } from "#contract/system.ts";
+import type { LogLine, LogMessage, LogNote } from "#contract/tasks.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { validateTarStream } from "#core/protocol/tar-validation.ts";
 import { combineLatest } from "./combine-streams.ts";
 import { commandParameters, openExec } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";

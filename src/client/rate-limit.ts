@@ -1,6 +1,6 @@
 // Repeats a request whose SSH connection a host's rate limit has refused. Nothing was sent, so that is safe for writes.
 
-import { waitingForRateLimit } from "../ports/rate-limit.ts";
+import { waitingForRateLimit } from "#ports/rate-limit.ts";
 import type { FailoverOptions } from "./addresses.ts";
 import type { ApiRequest, Transport } from "./transport.ts";
 

@@ -2,10 +2,10 @@
 // function, so the rest is pure.
 
 import { posix } from "node:path";
-import { MAX_SERVICES } from "../core/commands/checks/check-spec.ts";
-import type { NextRunTime } from "../core/model/job.ts";
-import type { NetworkSpec, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
-import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
+import { MAX_SERVICES } from "#core/commands/checks/check-spec.ts";
+import type { NextRunTime } from "#core/model/job.ts";
+import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { isStackName, STACK_NAME_RULE } from "#core/model/stack-name.ts";
 import { KNOWN_KEYS } from "./keys/table.ts";
 import { profilesOf } from "./profiles.ts";
 import { type BuildSpec, readBuild } from "./spec/build.ts";
@@ -29,7 +29,7 @@ import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
 import { SizeBudget, interpolateText, type Variables, type ProblemCauses } from "./tree/interpolate.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
-import type { PackedFolder } from "../core/model/stored-folder.ts";
+import type { PackedFolder } from "#core/model/stored-folder.ts";
 import { withSnapshots } from "./x-davit/function-data.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";

@@ -2,19 +2,19 @@
 // while the simulator and tests pass fakes, so all run the same coordinator. Operations on hosts over SSH are set up
 // separately (see `HostOperations`).
 
-import { recordReplacedCoordinator } from "../core/commands/restore.ts";
-import { clusterOf } from "../core/facts/nodes.ts";
-import { type DavitError, reasonOf } from "../core/model/errors.ts";
-import { invariant } from "../core/model/invariant.ts";
-import type { Epoch, EpochHistory } from "../core/model/lease.ts";
-import type { Change, IssuerKey } from "../core/model/records.ts";
-import { applyChanges, type State } from "../core/model/world.ts";
-import type { DiskReserve } from "../disk/reserve.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Random } from "../ports/random.ts";
-import type { Signer, Verifier } from "../ports/signer.ts";
-import type { LoadedState, Store } from "../ports/store.ts";
-import { reconnectDelayMs } from "../ssh/reconnect.ts";
+import { recordReplacedCoordinator } from "#core/commands/restore.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { type DavitError, reasonOf } from "#core/model/errors.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { Change, IssuerKey } from "#core/model/records.ts";
+import { applyChanges, type State } from "#core/model/world.ts";
+import type { DiskReserve } from "#disk/reserve.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Random } from "#ports/random.ts";
+import type { Signer, Verifier } from "#ports/signer.ts";
+import type { LoadedState, Store } from "#ports/store.ts";
+import { reconnectDelayMs } from "#ssh/reconnect.ts";
 import { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import { Coordinator, type CoordinatorInput } from "./coordinator.ts";

@@ -1,10 +1,10 @@
 // Lists the parts of the coordinator on which the API's backend is built.
 
-import type { Backend } from "../api/backend.ts";
-import type { NodeId } from "../core/model/ids.ts";
-import type { Node } from "../core/model/records.ts";
-import type { HostCommands } from "../ports/host-shell.ts";
-import type { Store } from "../ports/store.ts";
+import type { Backend } from "#api/backend.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { Node } from "#core/model/records.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import type { Store } from "#ports/store.ts";
 import type { AgentCalls } from "./agent-client/agent-calls.ts";
 import type { AuditLogController } from "./audit-log-controller.ts";
 import type { ContextSources } from "./command-context.ts";

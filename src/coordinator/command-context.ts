@@ -1,12 +1,12 @@
 // Gives commands what they cannot have as pure functions: the time, new IDs and hashes.
 
-import type { CommandContext } from "../core/commands/command.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom } from "../core/model/ids.ts";
-import type { NextRunTime } from "../core/model/job.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Hasher } from "../ports/hasher.ts";
-import type { Log } from "../ports/log.ts";
-import type { Random } from "../ports/random.ts";
+import type { CommandContext } from "#core/commands/command.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/model/ids.ts";
+import type { NextRunTime } from "#core/model/job.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Hasher } from "#ports/hasher.ts";
+import type { Log } from "#ports/log.ts";
+import type { Random } from "#ports/random.ts";
 
 /** The ports that nearly all parts of the coordinator need. */
 export type Adapters = {

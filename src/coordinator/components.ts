@@ -2,19 +2,19 @@
 // and the API's backend. main.ts passes in the real adapters, and starts and stops these components.
 
 import { hostname } from "node:os";
-import type { Backend } from "../api/backend.ts";
-import { clusterViews } from "../api/status.ts";
-import { encrypt, decrypt } from "../auth/encryption.ts";
-import { createSecretEncrypter, deriveBackupPassword } from "../auth/secret-values.ts";
-import { createVerifier } from "../auth/verifier.ts";
-import type { ClusterProblem } from "../contract/status.ts";
-import { clusterOf } from "../core/facts/nodes.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "../core/model/records.ts";
-import type { State } from "../core/model/world.ts";
-import { findProblems } from "../core/problems/find-problems.ts";
-import type { BlobStore } from "../images/blob-store.ts";
-import type { Store } from "../ports/store.ts";
+import type { Backend } from "#api/backend.ts";
+import { clusterViews } from "#api/status.ts";
+import { encrypt, decrypt } from "#auth/encryption.ts";
+import { createSecretEncrypter, deriveBackupPassword } from "#auth/secret-values.ts";
+import { createVerifier } from "#auth/verifier.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
+import { findProblems } from "#core/problems/find-problems.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import type { Store } from "#ports/store.ts";
 import { assembleCoordinator, initializeState } from "./assemble.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { createBackend } from "./backend.ts";
@@ -46,8 +46,8 @@ import type { PairMemberServer } from "./pair/hosts/member-host.ts";
 import type { SshPairNetwork } from "./pair/hosts/network.ts";
 import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hosts/operations.ts";
 import type { PairMember } from "./pair/member.ts";
-import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
-import { DiskReserve } from "../disk/reserve.ts";
+import { RESERVE_BYTES } from "#core/facts/reserve-use.ts";
+import { DiskReserve } from "#disk/reserve.ts";
 import { openSshConnections } from "./agent-client/ssh-connections.ts";
 
 /** Loads the state, begins a new epoch (one run of the coordinator), and creates the cluster at the first start. */

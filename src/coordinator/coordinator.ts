@@ -1,17 +1,17 @@
 // Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. This
 // module makes no decisions itself. Nodes can accept or refuse a coordinator, and their answers are called votes.
 
-import type { CoordinatorPause } from "../core/lease/acceptance.ts";
-import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
-import { siteOf } from "../core/facts/sites.ts";
-import { deepEqual } from "../core/model/canonical.ts";
-import type { ConnectionFailure, DavitError } from "../core/model/errors.ts";
-import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
-import type { EpochHistory } from "../core/model/lease.ts";
-import type { Change, Node } from "../core/model/records.ts";
-import type { NodeMetrics, AppliedGenerations, State, World } from "../core/model/world.ts";
-import type { AgentDialer } from "../ports/node-session.ts";
-import type { ConfirmPrimary } from "../ports/pair.ts";
+import type { CoordinatorPause } from "#core/lease/acceptance.ts";
+import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "#core/facts/nodes.ts";
+import { siteOf } from "#core/facts/sites.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import type { ConnectionFailure, DavitError } from "#core/model/errors.ts";
+import { ID_BYTES, idFromBytes, type NodeId } from "#core/model/ids.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { Change, Node } from "#core/model/records.ts";
+import type { NodeMetrics, AppliedGenerations, State, World } from "#core/model/world.ts";
+import type { AgentDialer } from "#ports/node-session.ts";
+import type { ConfirmPrimary } from "#ports/pair.ts";
 import { type Adapters, commandContextFactory } from "./command-context.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
@@ -35,9 +35,9 @@ import { PresenceController } from "./sessions/presence-controller.ts";
 import { SessionsController } from "./sessions/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./sessions/sessions.ts";
 import { isSentAsBlob } from "./images/blob-delivery-controller.ts";
-import type { UsageView } from "../contract/usage.ts";
-import { imagesToKeep } from "../core/commands/image-space.ts";
-import type { StoredImage } from "../core/model/image.ts";
+import type { UsageView } from "#contract/usage.ts";
+import { imagesToKeep } from "#core/commands/image-space.ts";
+import type { StoredImage } from "#core/model/image.ts";
 
 export type CoordinatorInput = Adapters & {
   readonly queue: CommitQueue;

@@ -1,15 +1,15 @@
 // Sets up the operations that the coordinator runs on hosts, over SSH and through agents. They cover joins, upgrades,
 // removals, volumes, images, and calls such as `logs` and `exec`.
 
-import { clusterOf } from "../core/facts/nodes.ts";
-import { gatewaysOf } from "../core/facts/sites.ts";
-import { nodeSupports } from "../core/model/features.ts";
-import type { NodeId } from "../core/model/ids.ts";
-import type { Node } from "../core/model/records.ts";
-import type { HostCommands } from "../ports/host-shell.ts";
-import type { Log } from "../ports/log.ts";
-import { deleteVolume, filesSince } from "../ssh/volumes/host-volumes.ts";
-import { createKeyPair } from "../ssh/key-pair.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { gatewaysOf } from "#core/facts/sites.ts";
+import { nodeSupports } from "#core/model/features.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { Node } from "#core/model/records.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import type { Log } from "#ports/log.ts";
+import { deleteVolume, filesSince } from "#ssh/volumes/host-volumes.ts";
+import { createKeyPair } from "#ssh/key-pair.ts";
 import { createAgentCalls } from "./agent-client/agent-calls.ts";
 import { createAgentShell } from "./agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "./agent-client/client.ts";

@@ -3,11 +3,11 @@
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
-import { DEFAULT_MESH_PORT, DEFAULT_POOL } from "../core/model/records.ts";
-import { renderCidr } from "../core/model/ip-address.ts";
-import { parseAddressPool } from "../core/model/subnets.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { DEFAULT_MESH_PORT, DEFAULT_POOL } from "#core/model/records.ts";
+import { renderCidr } from "#core/model/ip-address.ts";
+import { parseAddressPool } from "#core/model/subnets.ts";
 
 export const DEFAULT_LISTEN = "127.0.0.1:7373";
 const LOG_LEVELS = ["debug", "info", "warning", "error"] as const;

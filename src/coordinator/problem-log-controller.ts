@@ -2,10 +2,10 @@
 // because many problems start or end without a commit. After a restart, it finds the open problems in the stored
 // events.
 
-import type { ClusterProblem } from "../contract/status.ts";
-import { DiskFullError } from "../core/model/errors.ts";
-import { applyProblemEvents, type OpenProblems, problemEvents } from "../core/problems/problem-events.ts";
-import type { Store } from "../ports/store.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import { applyProblemEvents, type OpenProblems, problemEvents } from "#core/problems/problem-events.ts";
+import type { Store } from "#ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 const CHECK_INTERVAL_MS = 10_000;

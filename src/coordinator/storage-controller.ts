@@ -3,11 +3,11 @@
 // because an idle cluster may have nothing else to write. While there is room, the controller refills the disk reserve:
 // files that occupy space, so that davit can free that space when the disk is full.
 
-import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
-import { DiskFullError } from "../core/model/errors.ts";
-import type { StorageStatus } from "../core/problems/coordinator.ts";
-import type { DiskSpace } from "../core/problems/disks.ts";
-import type { DiskReserve } from "../disk/reserve.ts";
+import { RESERVE_BYTES } from "#core/facts/reserve-use.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import type { StorageStatus } from "#core/problems/coordinator.ts";
+import type { DiskSpace } from "#core/problems/disks.ts";
+import type { DiskReserve } from "#disk/reserve.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 const STORAGE_CHECK_INTERVAL_MS = 10_000;

@@ -1,12 +1,12 @@
 // Plans and deploys a Compose file uploaded in the dashboard.
 
-import { renderWarnings } from "../compose/diagnostics.ts";
-import { withSourceLocations } from "../compose/error-locations.ts";
-import { type SecretSource, toStackSecret } from "../compose/spec/secrets.ts";
-import type { Problem } from "../compose/tree/node.ts";
-import type { DeployView } from "../contract/stacks.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { secretValueProblem } from "../core/model/secret.ts";
+import { renderWarnings } from "#compose/diagnostics.ts";
+import { withSourceLocations } from "#compose/error-locations.ts";
+import { type SecretSource, toStackSecret } from "#compose/spec/secrets.ts";
+import type { Problem } from "#compose/tree/node.ts";
+import type { DeployView } from "#contract/stacks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { secretValueProblem } from "#core/model/secret.ts";
 import { invalidUploadError, NEEDS_PROGRAM_MESSAGE } from "./load-upload.ts";
 import type { ComposeUpload } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";

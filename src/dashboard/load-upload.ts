@@ -2,14 +2,14 @@
 // upload: it reads no file or variable of this machine, and runs no program for a secret or a build.
 
 import { createHash } from "node:crypto";
-import { type LoadResult, loadStack } from "../compose/load.ts";
-import type { ReadFile } from "../compose/tree/disk.ts";
-import { parseEnvFile } from "../compose/tree/env-file.ts";
-import { get, type Problem, nonNull } from "../compose/tree/node.ts";
-import { MAX_FILE_BYTES } from "../compose/tree/parse.ts";
-import { DavitError } from "../core/model/errors.ts";
-import type { NextRunTime } from "../core/model/job.ts";
-import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
+import { type LoadResult, loadStack } from "#compose/load.ts";
+import type { ReadFile } from "#compose/tree/disk.ts";
+import { parseEnvFile } from "#compose/tree/env-file.ts";
+import { get, type Problem, nonNull } from "#compose/tree/node.ts";
+import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { NextRunTime } from "#core/model/job.ts";
+import { isStackName, STACK_NAME_RULE } from "#core/model/stack-name.ts";
 import type { ComposeUpload } from "./protocol.ts";
 
 /** The virtual directory that contains the uploaded files. */

@@ -3,7 +3,7 @@
 
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { createClient } from "../client/client.ts";
+import { createClient } from "#client/client.ts";
 import type { Upstream } from "./upstream.ts";
 
 export function socketUpstream(socketPath: string, token: string, loadUpload: Upstream["loadUpload"]): Upstream {

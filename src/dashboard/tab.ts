@@ -1,8 +1,8 @@
 // Forwards the calls of one browser tab to the coordinator, using the same API client as the CLI commands. The
 // coordinator validates the input and checks roles.
 
-import type { ExecStream } from "../client/exec.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import type { ExecStream } from "#client/exec.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { Outbox } from "./outbox.ts";
 import { REQUEST_ROUTES, type Call, STREAM_ROUTES, type PageMessage, type ServerMessage } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";

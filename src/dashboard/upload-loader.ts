@@ -1,10 +1,10 @@
 // Loads the shared dashboard's Compose files in a worker thread. A large file takes seconds, in which the coordinator's
 // main thread would miss the heartbeats of all nodes.
 
-import type { LoadResult } from "../compose/load.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { QueuesByKey } from "../core/model/queues-by-key.ts";
-import { SerialQueue } from "../core/model/serial-queue.ts";
+import type { LoadResult } from "#compose/load.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { QueuesByKey } from "#core/model/queues-by-key.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import type { ComposeUpload } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";
 

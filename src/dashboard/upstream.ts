@@ -1,7 +1,7 @@
 // Defines what the dashboard's server needs to answer the calls of a tab.
 
-import type { DavitClient } from "../client/types.ts";
-import type { LoadResult } from "../compose/load.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { LoadResult } from "#compose/load.ts";
 import type { ComposeUpload } from "./protocol.ts";
 
 export type Upstream = {

@@ -2,9 +2,9 @@
 // for an update sends 13 requests a second, so concurrent requests share one read. No response is stale, because each
 // request waits for a read that starts after the request has arrived.
 
-import type { DavitClient } from "../client/types.ts";
-import type { ServiceDetailView } from "../contract/services.ts";
-import { DavitError } from "../core/model/errors.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { ServiceDetailView } from "#contract/services.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { References } from "./conventions.ts";
 
 export type Timers = {

@@ -1,13 +1,13 @@
 // Translates Swarm's specification of a service to davit's. Absent settings get the same defaults, and lists the same
 // order, as in davit's Compose loader. So `docker stack deploy` and `davit deploy` give the same specification. Pure.
 
-import { DEFAULT_RESTART } from "../compose/spec/deploy.ts";
-import { HEALTHCHECK_DEFAULTS } from "../compose/spec/health.ts";
-import { MIN_HEALTH_DURATION_MS } from "../contract/constants.ts";
-import { comparePorts, DYNAMIC_PORTS } from "../compose/spec/ports.ts";
-import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "../compose/x-davit/job.ts";
-import { unknownPlaceholders } from "../core/assignments/templates.ts";
-import { byName, compareBy } from "../core/model/compare.ts";
+import { DEFAULT_RESTART } from "#compose/spec/deploy.ts";
+import { HEALTHCHECK_DEFAULTS } from "#compose/spec/health.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
+import { comparePorts, DYNAMIC_PORTS } from "#compose/spec/ports.ts";
+import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "#compose/x-davit/job.ts";
+import { unknownPlaceholders } from "#core/assignments/templates.ts";
+import { byName, compareBy } from "#core/model/compare.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -23,9 +23,9 @@ import {
   type RuntimeOptions,
   type ServiceMode,
   type ServiceSpec,
-} from "../core/model/service-spec.ts";
-import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "../core/model/update-policy.ts";
-import { parseConstraint, renderConstraint } from "../core/facts/constraint.ts";
+} from "#core/model/service-spec.ts";
+import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/update-policy.ts";
+import { parseConstraint, renderConstraint } from "#core/facts/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

@@ -1,6 +1,6 @@
 // Handles the Docker API's requests about the server itself: ping, version and info.
 
-import { TASK_HISTORY_LIMIT } from "../core/model/records.ts";
+import { TASK_HISTORY_LIMIT } from "#core/model/records.ts";
 import type { Handlers } from "./handler.ts";
 import { toSwarmNode } from "./views.ts";
 

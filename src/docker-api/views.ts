@@ -1,12 +1,12 @@
 // Translates davit's views of services, tasks and nodes to Swarm's objects. Pure.
 
-import { isIpv6, withoutBrackets } from "../core/model/ip-address.ts";
-import type { JobView } from "../contract/jobs.ts";
-import type { NodeView } from "../contract/nodes.ts";
-import type { ServiceView } from "../contract/services.ts";
-import type { TaskView } from "../contract/tasks.ts";
-import type { HostPort } from "../core/model/records.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
+import { isIpv6, withoutBrackets } from "#core/model/ip-address.ts";
+import type { JobView } from "#contract/jobs.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import type { HostPort } from "#core/model/records.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
 import type { ServiceSpecs } from "./cluster-reader.ts";
 import { defined, NANO_CPUS_PER_CORE, unlessEmpty } from "./conventions.ts";
 import type { SwarmNode, SwarmPort, SwarmService, SwarmTask } from "./swarm-types.ts";

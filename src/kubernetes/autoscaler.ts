@@ -1,6 +1,6 @@
 // Converts the settings for autoscaling to a HorizontalPodAutoscaler. Pure.
 
-import { clampToBounds } from "../core/model/scale.ts";
+import { clampToBounds } from "#core/model/scale.ts";
 import type { ServiceContext } from "./context.ts";
 import type { Manifest } from "./manifest.ts";
 import { cpuQuantity } from "./quantities.ts";

@@ -1,6 +1,6 @@
 // Builds the PersistentVolumeClaims of a stack, and the PersistentVolumes for its NFS shares. Pure.
 
-import type { VolumeSpec } from "../core/model/service-spec.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
 import { annotationsOf, type StackContext, findVolumeOrDefault } from "./context.ts";
 import { type ManifestFields, type Manifest, formatValue } from "./manifest.ts";
 import { dnsLabel, MAX_SUBDOMAIN_LENGTH, shortName } from "./names.ts";

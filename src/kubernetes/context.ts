@@ -1,7 +1,7 @@
 // Builds the context that all parts of the Kubernetes export share: the stack, the options, the allocated names, and
 // the functions that add notes. A note warns the user about a setting that is not converted exactly. Pure.
 
-import type { ServiceSpec, StackSpec, VolumeSpec } from "../core/model/service-spec.ts";
+import type { ServiceSpec, StackSpec, VolumeSpec } from "#core/model/service-spec.ts";
 import { type ExportOptions, type Note, type AddNote } from "./manifest.ts";
 import { dnsLabel, isQualifiedName, MAX_WORKLOAD_NAME_LENGTH, NameAllocator, shortName } from "./names.ts";
 import { planVolumes, type VolumePlan } from "./volumes.ts";

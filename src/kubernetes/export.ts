@@ -1,8 +1,8 @@
 // Converts a stack to the closest Kubernetes manifests. Every setting that cannot be converted gets a note, so nothing
 // is dropped silently. The output is deterministic. Pure.
 
-import { DavitError } from "../core/model/errors.ts";
-import type { Dependency, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Dependency, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
 import { autoscalersOf } from "./autoscaler.ts";
 import { claimManifests } from "./claims.ts";
 import { configMaps } from "./configs.ts";

@@ -1,6 +1,6 @@
 // Builds the Ingress that routes host names to the services of a stack. Pure.
 
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
 import { type ExportOptions, type IngressRoute, type Manifest, formatValue, type ManifestValue } from "./manifest.ts";
 import { dnsLabel, isSubdomain } from "./names.ts";

@@ -1,13 +1,6 @@
 // Converts the mounts of a service to the `volumes` of its pod and the `volumeMounts` of its container. Pure.
 
-import type {
-  BindMount,
-  ConfigMount,
-  FolderMount,
-  SecretMount,
-  TmpfsMount,
-  VolumeMount,
-} from "../core/model/mounts.ts";
+import type { BindMount, ConfigMount, FolderMount, SecretMount, TmpfsMount, VolumeMount } from "#core/model/mounts.ts";
 import { configKey, configMapName, folderFiles } from "./configs.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
 import type { ManifestValue } from "./manifest.ts";

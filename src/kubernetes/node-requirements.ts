@@ -1,7 +1,7 @@
 // Converts placement constraints and platforms to node selector requirements. If Kubernetes has no matching label or
 // operator for a constraint, the export gets a warning note. Pure.
 
-import type { Constraint } from "../core/model/service-spec.ts";
+import type { Constraint } from "#core/model/service-spec.ts";
 import type { ManifestFields, AddNote } from "./manifest.ts";
 import { isLabelValue, isQualifiedName } from "./names.ts";
 

@@ -1,7 +1,7 @@
 // Converts placement settings (constraints, platforms, spreading, the maximum per node, shared volumes) to node
 // selectors, affinities and topology spread constraints. Pure.
 
-import type { Affinity } from "../core/model/service-spec.ts";
+import type { Affinity } from "#core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 import { type ManifestFields, nonEmpty, definedFields, type ManifestValue } from "./manifest.ts";
 import {

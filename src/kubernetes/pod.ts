@@ -1,7 +1,7 @@
 // Builds the pod template of a service: its single container and the pod-level settings. Pure.
 
-import { isClusterImage } from "../core/model/image.ts";
-import type { PullPolicy } from "../core/model/service-spec.ts";
+import { isClusterImage } from "#core/model/image.ts";
+import type { PullPolicy } from "#core/model/service-spec.ts";
 import { annotationsOf, type ServiceContext } from "./context.ts";
 import {
   type ExportedPort,

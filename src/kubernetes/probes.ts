@@ -1,7 +1,7 @@
 // Converts a health check to Kubernetes probes. In Compose, one check decides whether a task has started, is ready, or
 // must be restarted. So the check becomes a startup, a readiness and a liveness probe with the same handler. Pure.
 
-import type { Probe, ProbeKind, ProbeOf } from "../core/model/service-spec.ts";
+import type { Probe, ProbeKind, ProbeOf } from "#core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 import { escapeDollars, type ManifestFields, toSeconds } from "./manifest.ts";
 

@@ -1,7 +1,7 @@
 // Converts limits and reservations to the `resources` of a container, including GPUs and other extended resources.
 // Kubernetes uses a limit as the request if there is no reservation. Pure.
 
-import type { DeviceRequest } from "../contract/container.ts";
+import type { DeviceRequest } from "#contract/container.ts";
 import type { ServiceContext } from "./context.ts";
 import { type ManifestFields, definedFields, formatValue, type ManifestValue } from "./manifest.ts";
 import { isQualifiedName } from "./names.ts";

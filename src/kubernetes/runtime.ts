@@ -1,7 +1,7 @@
 // Adds notes (warnings in the export) for container options that have no equivalent in a pod. Each note suggests an
 // alternative. Pure.
 
-import type { ContainerSpec, RuntimeOptions } from "../core/model/service-spec.ts";
+import type { ContainerSpec, RuntimeOptions } from "#core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 import { formatValue } from "./manifest.ts";
 

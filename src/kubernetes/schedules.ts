@@ -1,6 +1,6 @@
 // Converts the schedule of a job to the fields of a CronJob. Pure.
 
-import type { ConcurrencyPolicy } from "../core/model/job.ts";
+import type { ConcurrencyPolicy } from "#core/model/job.ts";
 import type { ServiceContext } from "./context.ts";
 import { type ManifestFields, toSeconds } from "./manifest.ts";
 

@@ -2,8 +2,8 @@
 // Service is added if the published ports differ from the container ports. If no port is known, the Service is
 // headless, so its name resolves directly to the pods. Pure.
 
-import { isAnyAddress } from "../core/model/published-port.ts";
-import type { PortSpec } from "../core/model/service-spec.ts";
+import { isAnyAddress } from "#core/model/published-port.ts";
+import type { PortSpec } from "#core/model/service-spec.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
 import type { ExportedPort, ManifestFields, IngressRoute, Manifest, ManifestValue } from "./manifest.ts";
 import { isDnsLabel } from "./names.ts";

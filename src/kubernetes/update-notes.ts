@@ -1,10 +1,10 @@
 // Adds notes (warnings in the export) for the update, rollback and restart settings of a service that Kubernetes lacks
 // or handles differently. Pure.
 
-import { FENCING_TOKEN_VARIABLE } from "../core/model/fencing-token.ts";
-import { DEFAULT_TASK_LEASE_MS } from "../core/model/lease.ts";
-import type { ServiceSpec } from "../core/model/service-spec.ts";
-import type { UpdatePolicy } from "../core/model/update-policy.ts";
+import { FENCING_TOKEN_VARIABLE } from "#core/model/fencing-token.ts";
+import { DEFAULT_TASK_LEASE_MS } from "#core/model/lease.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
 import type { ServiceContext } from "./context.ts";
 import { formatValue } from "./manifest.ts";
 

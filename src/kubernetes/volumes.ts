@@ -2,7 +2,7 @@
 // the node, or memory. Pods that share a pinned volume (one on a node's local disk) are placed on one node, as davit
 // does with their tasks. Pure.
 
-import { isNodeLocalVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "../core/model/service-spec.ts";
+import { isNodeLocalVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "#core/model/service-spec.ts";
 import { type AddNote, formatValue } from "./manifest.ts";
 import { NameAllocator, shortName } from "./names.ts";
 

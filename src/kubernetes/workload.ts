@@ -2,7 +2,7 @@
 // local disk), a DaemonSet, a Job or a CronJob. The update policy becomes the update strategy, and differences in
 // behaviour get a note for the user. Pure.
 
-import type { ServiceSpec } from "../core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
 import { claimTemplate } from "./claims.ts";
 import { annotationsOf, type ServiceContext, type StackContext } from "./context.ts";
 import { type ManifestFields, type Manifest, toSeconds, nonEmpty } from "./manifest.ts";

@@ -2,8 +2,8 @@
 // node. The mesh, firewall, DNS resolver and ingress each have a controller, which gets the whole `NetworkView` and
 // reconciles its own part idempotently. The simulator replaces all of these controllers.
 
-import type { NodeId, ServiceId, TaskId } from "../core/model/ids.ts";
-import type { NodeStatus } from "../core/model/records.ts";
+import type { NodeId, ServiceId, TaskId } from "#core/model/ids.ts";
+import type { NodeStatus } from "#core/model/records.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -11,8 +11,8 @@ import type {
   MeshRoutes,
   NetworkRoutes,
   ServiceRoutes,
-} from "../core/model/routes.ts";
-import type { NodeAssignment, TaskAssignment } from "../core/model/assignments.ts";
+} from "#core/model/routes.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 
 /**
  * The input of every network controller. Each endpoint's load-balancing state (`standing`) already includes the

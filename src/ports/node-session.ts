@@ -1,7 +1,7 @@
 // Defines the interfaces through which the coordinator connects to a node's agent. The SSH adapter and the simulator
 // implement them.
 
-import type { AgentFrame, CoordinatorFrame } from "../core/protocol/frames.ts";
+import type { AgentFrame, CoordinatorFrame } from "#core/protocol/frames.ts";
 
 /** An open control stream, which delivers frames in order until it closes. */
 export interface ControlStream {

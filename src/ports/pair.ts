@@ -1,12 +1,12 @@
 // Defines what a member of a pair (a primary coordinator and its standby) needs from the outside world: its own copy of
 // the database, and connections to the other member and to the agents.
 
-import type { StoredImage } from "../core/model/image.ts";
-import type { EpochHistory } from "../core/model/lease.ts";
-import type { IssuerKey, Node } from "../core/model/records.ts";
-import type { State } from "../core/model/world.ts";
-import type { PairReply, PairRequest } from "../core/pair/messages.ts";
-import type { DatabaseHead, PairRecord } from "../core/pair/pair-record.ts";
+import type { StoredImage } from "#core/model/image.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { IssuerKey, Node } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
+import type { PairReply, PairRequest } from "#core/pair/messages.ts";
+import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";
 import type { ControlStream } from "./node-session.ts";
 import type { Signer } from "./signer.ts";
 import type { Store } from "./store.ts";

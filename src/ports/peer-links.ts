@@ -1,7 +1,7 @@
 // Defines how an agent connects to other agents and probes containers, by TCP over the mesh (the private network
 // between the nodes). The simulator has its own implementation.
 
-import type { PeerFrame } from "../core/protocol/peer-frames.ts";
+import type { PeerFrame } from "#core/protocol/peer-frames.ts";
 
 /**
  * A stream between two agents. It delivers frames in order until it closes. It checks only that each incoming frame is

@@ -1,8 +1,8 @@
 // Defines how the CLI restores a coordinator's data from a backup: it gets a preview first, then applies the restore.
 // The coordinator's code implements this interface.
 
-import type { BackupManifest } from "../core/model/backup.ts";
-import type { StandbySetup } from "../core/pair/set-up.ts";
+import type { BackupManifest } from "#core/model/backup.ts";
+import type { StandbySetup } from "#core/pair/set-up.ts";
 
 export type RestoreRequest = {
   readonly dataDir: string;

@@ -1,7 +1,7 @@
 // Offers keys to an SSH server one at a time, and explains a login that has failed by what happened to them.
 
 import type { AnyAuthMethod, AuthHandlerMiddleware, Client } from "ssh2";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { ConnectError } from "./connect-error.ts";
 import { collectOffers, type KeyOffer, labelOf } from "./keys/offers.ts";
 import { isOpenSshServer, SingleKeyAgent, withoutLoginTimeout } from "./keys/signed-login.ts";

@@ -2,7 +2,7 @@
 // held up by a large upload.
 
 import type { Duplex } from "node:stream";
-import type { Clock } from "../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { wrapChannel, writeTo } from "./wrap-channel.ts";
 
 /** A slice takes this long at the allowed rate. */

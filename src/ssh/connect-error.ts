@@ -1,6 +1,6 @@
 // Defines the errors of an SSH connection that could not be opened. Their fields say which host has failed, and why.
 
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { formatTarget, type SshTarget } from "./target.ts";
 
 /** Thrown if a host cannot be reached, or its SSH handshake fails. `reason` is the message without the host's name. */

@@ -2,7 +2,7 @@
 // A node has one connection for each purpose, so that transfers do not delay heartbeats. If its host refuses another
 // connection, the purposes share one that is open.
 
-import { deepEqual } from "../core/model/canonical.ts";
+import { deepEqual } from "#core/model/canonical.ts";
 import type { Connection } from "./connection.ts";
 import { RATE_WINDOW_MS } from "./dial-rules.ts";
 import { isRefused } from "./tcp.ts";

@@ -3,13 +3,13 @@
 
 import type { Duplex } from "node:stream";
 import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { type Login, prepareAuthentication } from "./authentication.ts";
 import { ConnectError } from "./connect-error.ts";
 import type { DialPolicy } from "./dial-policy.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
 import { type HostKeyRule, type SshTarget } from "./target.ts";
-import type { SshAddress } from "../core/model/records.ts";
+import type { SshAddress } from "#core/model/records.ts";
 import { openSocket } from "./tcp.ts";
 
 /** A jump host or the final host. */

@@ -3,8 +3,8 @@
 // sshd drops connections if too many run at once (MaxStartups 10:30:100), and newer versions penalise the source address.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { kindOf } from "../core/model/errors.ts";
-import { RateLimitError } from "../ports/rate-limit.ts";
+import { kindOf } from "#core/model/errors.ts";
+import { RateLimitError } from "#ports/rate-limit.ts";
 import {
   afterAcceptance,
   afterRefusal,

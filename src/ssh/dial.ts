@@ -4,7 +4,7 @@
 
 import type { Duplex, Writable } from "node:stream";
 import type { ClientChannel } from "ssh2";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import type { Connection } from "./connection.ts";
 import { Semaphore } from "./semaphore.ts";
 import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "./paths.ts";

@@ -3,11 +3,11 @@
 // so the stream is closed and the coordinator reconnects.
 
 import type { Duplex } from "node:stream";
-import { reasonOf } from "../core/model/errors.ts";
-import { encodeFrame, FrameDecoder } from "../core/protocol/codec.ts";
-import { type AgentFrame, type CoordinatorFrame, MAX_QUEUED_BYTES } from "../core/protocol/frames.ts";
-import { RenewalShortener } from "../core/protocol/short-renewals.ts";
-import type { ControlStream } from "../ports/node-session.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import { type AgentFrame, type CoordinatorFrame, MAX_QUEUED_BYTES } from "#core/protocol/frames.ts";
+import { RenewalShortener } from "#core/protocol/short-renewals.ts";
+import type { ControlStream } from "#ports/node-session.ts";
 
 /**
  * Wraps a duplex stream. `connectionClosed` resolves with the reason when the underlying connection closes. `release`

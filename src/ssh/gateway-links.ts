@@ -2,8 +2,8 @@
 // address. The login is end to end, with the node's own host key. All edge nodes share two connections to each gateway:
 // one for control connections and one for bulk connections, so that uploads do not delay heartbeats.
 
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { Node } from "../core/model/records.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
 import { ConnectError } from "./connect-error.ts";
 import { connect, type Connection, forward, type Hop, isForwardingProhibited, type KeepAlive } from "./connection.ts";
 import { DialPolicy } from "./dial-policy.ts";

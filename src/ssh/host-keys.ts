@@ -1,8 +1,8 @@
 // Decides whether to accept the key that a host presents, and builds the error if it is rejected. Has no side effects.
 
 import { createHash } from "node:crypto";
-import type { DavitError } from "../core/model/errors.ts";
-import { assertNever } from "../core/model/invariant.ts";
+import type { DavitError } from "#core/model/errors.ts";
+import { assertNever } from "#core/model/invariant.ts";
 import {
   verifyHostKey,
   formatKnownHostsLine,

@@ -3,8 +3,8 @@
 
 import { constants } from "node:os";
 import type { ClientChannel } from "ssh2";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { ExecOptions, ExecResult, HostShell } from "../ports/host-shell.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { ExecOptions, ExecResult, HostShell } from "#ports/host-shell.ts";
 import type { Connection } from "./connection.ts";
 import { quoteArgv, type RootAccess, rootArgv } from "./quote.ts";
 import { formatTarget } from "./target.ts";

@@ -1,7 +1,7 @@
 // Reads files on this machine, such as those in paths.ts and the user's SSH files.
 
 import { existsSync, readFileSync } from "node:fs";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /** Returns "" if the file does not exist. */
 export function readFileOrEmpty(path: string): string {

@@ -1,7 +1,7 @@
 // Runs commands on this machine, with the same interface as a shell over SSH. They run as this process's user.
 
 import { execFile } from "node:child_process";
-import type { ExecResult, HostCommands } from "../ports/host-shell.ts";
+import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
 
 /** A package installation prints a lot. execFile ends a program that exceeds this limit. */
 const MAX_OUTPUT_BYTES = 16 * 1024 * 1024;

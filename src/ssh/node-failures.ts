@@ -1,6 +1,6 @@
 // Classifies the error of a connection to a node, so that `davit status` can choose its remedy.
 
-import { NodeConnectionError } from "../core/model/errors.ts";
+import { NodeConnectionError } from "#core/model/errors.ts";
 import { ConnectError } from "./connect-error.ts";
 import { formatTarget, type SshTarget } from "./target.ts";
 import { isRefused } from "./tcp.ts";

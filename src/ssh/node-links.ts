@@ -3,10 +3,10 @@
 // the cluster's key and the user `davit`, and accept only the host key that is stored for the node.
 
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { Node } from "../core/model/records.ts";
-import type { ExecResult, HostShell } from "../ports/host-shell.ts";
-import type { AgentDialer, ControlStream } from "../ports/node-session.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import type { ExecResult, HostShell } from "#ports/host-shell.ts";
+import type { AgentDialer, ControlStream } from "#ports/node-session.ts";
 import {
   TRANSFER_KEEP_ALIVE,
   connect,
@@ -19,13 +19,13 @@ import {
 } from "./connection.ts";
 import { dialSocket, SocketUnreachableError } from "./dial.ts";
 import { BandwidthLimit } from "./bandwidth-limit.ts";
-import type { Clock } from "../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { type ConnectionPurpose, type EdgeRoute, edgeTimeoutsOf, type Gateway, GatewayLinks } from "./gateway-links.ts";
 import { openFrameStream } from "./frame-stream.ts";
 import type { DialPolicy } from "./dial-policy.ts";
 import { SshHostShell } from "./host-shell.ts";
 import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "./paths.ts";
-import { invariant } from "../core/model/invariant.ts";
+import { invariant } from "#core/model/invariant.ts";
 import { formatAddress, type SshTarget } from "./target.ts";
 import { ConnectionPool, type Hold, type PooledConnection, type PoolKey, type Purpose } from "./connection-pool.ts";
 import { withFailure } from "./node-failures.ts";

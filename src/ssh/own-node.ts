@@ -4,8 +4,8 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { HostShell } from "../ports/host-shell.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { HostShell } from "#ports/host-shell.ts";
 import { SSH_COMMAND_FILE } from "./bootstrap/units.ts";
 import { parseNodeFile } from "./bootstrap/node-file.ts";
 import { readFileOrEmpty } from "./local-file.ts";

@@ -1,6 +1,6 @@
 // Detects whether a login to a known host has failed permanently. A retry cannot fix such a failure.
 
-import { DavitError, type ErrorKind } from "../core/model/errors.ts";
+import { DavitError, type ErrorKind } from "#core/model/errors.ts";
 
 /**
  * `key-rejected`: the host is the expected one, but rejects the login key. `host-key-changed`: the host at this address

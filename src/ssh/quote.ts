@@ -1,7 +1,7 @@
 // Quotes commands for a remote POSIX shell. This is the only place that turns an argv into a command line.
 
-import { assertNever } from "../core/model/invariant.ts";
-import { quoteWord } from "../core/model/shell-word.ts";
+import { assertNever } from "#core/model/invariant.ts";
+import { quoteWord } from "#core/model/shell-word.ts";
 
 /** How to get root access: logged in as root, sudo without a password, or sudo with a password on standard input. */
 export type RootAccess = "is-root" | "sudo" | "sudo-password";

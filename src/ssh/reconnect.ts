@@ -1,6 +1,6 @@
 // Computes the backoff between attempts to reconnect to a node.
 
-import { backoffMs } from "../core/model/backoff.ts";
+import { backoffMs } from "#core/model/backoff.ts";
 
 /**
  * The number of attempts with a short delay. They fit into a node's lease (the 6 s for which a node may be silent), so

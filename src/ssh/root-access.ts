@@ -1,7 +1,7 @@
 // Determines how to get root access on a host: by direct login, or through sudo with or without a password.
 
-import { DavitError } from "../core/model/errors.ts";
-import type { ExecResult } from "../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ExecResult } from "#ports/host-shell.ts";
 import { SshHostShell } from "./host-shell.ts";
 import type { Connection } from "./connection.ts";
 import type { RootAccess } from "./quote.ts";

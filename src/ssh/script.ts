@@ -1,7 +1,7 @@
 // Prepares shell scripts to run on hosts. The scripts are `.sh` files that are imported as text, so that shellcheck can
 // check them. They receive values only as arguments and variables.
 
-import { quoteWord } from "../core/model/shell-word.ts";
+import { quoteWord } from "#core/model/shell-word.ts";
 
 /** A script or another file to write on a host. */
 export type HostFile = { readonly path: string; readonly mode: number; readonly content: string };

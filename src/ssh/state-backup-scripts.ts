@@ -1,9 +1,9 @@
 // Writes encrypted backups of the coordinator's state to a node and reads the newest one back. The commands run on the
 // node as root.
 
-import { DavitError } from "../core/model/errors.ts";
-import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "../core/model/state-backup.ts";
-import type { HostCommands } from "../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "#core/model/state-backup.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { STATE_DIR } from "./paths.ts";
 import { scriptArgv, withVariables, lastLine } from "./script.ts";
 import readScript from "./scripts/read-state-backup.sh" with { type: "text" };

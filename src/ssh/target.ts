@@ -1,7 +1,7 @@
 // Defines the parameters of an SSH connection: the target, the credentials and the accepted host keys. Does not import
 // ssh2.
 
-import type { SshAddress } from "../core/model/records.ts";
+import type { SshAddress } from "#core/model/records.ts";
 
 export type SshTarget = SshAddress & { readonly user: string };
 

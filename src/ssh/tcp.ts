@@ -2,9 +2,9 @@
 
 import { connect as connectTcp, isIP, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 // oxlint-disable-next-line no-restricted-imports -- a plain function that the agent needs too, and no adapter
-import { hasRouteTo } from "../system/has-route.ts";
+import { hasRouteTo } from "#system/has-route.ts";
 import { ConnectError } from "./connect-error.ts";
 import type { SshTarget } from "./target.ts";
 

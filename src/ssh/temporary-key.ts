@@ -1,7 +1,7 @@
 // Lets the coordinator log in to a host as the user, without any of the user's keys. This machine logs in, and
 // authorizes a new key there until the work is done or its connection ends.
 
-import type { JoinRequest } from "../contract/nodes.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
 import type { Connection } from "./connection.ts";
 import { runUntilClosed } from "./dial.ts";
 import { createKeyPair } from "./key-pair.ts";

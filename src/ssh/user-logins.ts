@@ -1,8 +1,8 @@
 // Keeps the SSH connections that one command opens as its user: at most one to each host, jump hosts included.
 // Firewalls count connections (`ufw limit` rejects the sixth in 30 s), and an agent may want an approval for each.
 
-import { DavitError } from "../core/model/errors.ts";
-import { optionalField } from "../core/model/optional-field.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { USER_LOGIN_OPTIONS } from "./bootstrap/user-connection.ts";
 import type { ResolveOptions, UserHop, UserRoute } from "./config/resolve.ts";
 import { connect, type Connection, type Hop, TRANSFER_KEEP_ALIVE } from "./connection.ts";

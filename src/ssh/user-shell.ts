@@ -2,7 +2,7 @@
 // Unknown host keys are rejected.
 
 import type { Duplex } from "node:stream";
-import type { HostShell } from "../ports/host-shell.ts";
+import type { HostShell } from "#ports/host-shell.ts";
 import type { Connection } from "./connection.ts";
 import { resolveOptionsOf, resolveRoute, type SshFiles } from "./config/resolve.ts";
 import { execGreeted } from "./dial.ts";

@@ -1,9 +1,9 @@
 // Translates the container settings of a Swarm service to Compose keys. Mounts, secrets and configs refer to objects of
 // the stack, so stack-objects.ts translates them. Pure.
 
-import { unknownPlaceholders } from "../core/assignments/templates.ts";
-import { SECURITY_OPTIONS } from "../docker-api/conventions.ts";
-import type { SwarmContainerSpec, SwarmHealthcheck, SwarmPrivileges } from "../docker-api/swarm-types.ts";
+import { unknownPlaceholders } from "#core/assignments/templates.ts";
+import { SECURITY_OPTIONS } from "#docker-api/conventions.ts";
+import type { SwarmContainerSpec, SwarmHealthcheck, SwarmPrivileges } from "#docker-api/swarm-types.ts";
 import { userLabels } from "./swarm.ts";
 import { type AddDifference, type Fields, formatDuration, ifSet, reportUnsupported, withoutEmpty } from "./values.ts";
 

@@ -1,8 +1,8 @@
 // Finds the data that Compose files do not carry: volumes, paths on hosts and the values of secrets. A Swarm does not
 // know where a volume has data, so the nodes are those on which its services' tasks have run. Pure.
 
-import { SECRETS_FOLDER } from "../docker-api/conventions.ts";
-import type { SwarmMount, SwarmNode, SwarmService } from "../docker-api/swarm-types.ts";
+import { SECRETS_FOLDER } from "#docker-api/conventions.ts";
+import type { SwarmMount, SwarmNode, SwarmService } from "#docker-api/swarm-types.ts";
 import { secretPath, volumeName } from "./stack-objects.ts";
 import { type StartedTask, startedTasks, type Swarm } from "./swarm.ts";
 

@@ -1,7 +1,7 @@
 // Translates a Swarm service's mode, placement, resources, policies and ports to Compose keys. Values that equal
 // davit's defaults are left out. Pure.
 
-import { supportsAnyPlatform } from "../core/facts/constraint.ts";
+import { supportsAnyPlatform } from "#core/facts/constraint.ts";
 import type {
   SwarmMode,
   SwarmNode,
@@ -12,7 +12,7 @@ import type {
   SwarmService,
   SwarmTaskSpec,
   SwarmUpdateConfig,
-} from "../docker-api/swarm-types.ts";
+} from "#docker-api/swarm-types.ts";
 import { nodeName, userLabels } from "./swarm.ts";
 import {
   type AddDifference,

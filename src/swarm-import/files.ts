@@ -1,13 +1,13 @@
 // Renders the Compose and config files that an import from Docker Swarm writes, and checks them as `davit deploy` will.
 // Pure.
 
-import { type LoadInput, loadStack } from "../compose/load.ts";
-import { renderComposeValue } from "../compose/render.ts";
-import type { ReadFile } from "../compose/tree/disk.ts";
-import { renderProblem } from "../compose/tree/node.ts";
-import { checkStack } from "../core/commands/checks/check-spec.ts";
-import { DavitError } from "../core/model/errors.ts";
-import { idSourceFrom } from "../core/model/ids.ts";
+import { type LoadInput, loadStack } from "#compose/load.ts";
+import { renderComposeValue } from "#compose/render.ts";
+import type { ReadFile } from "#compose/tree/disk.ts";
+import { renderProblem } from "#compose/tree/node.ts";
+import { checkStack } from "#core/commands/checks/check-spec.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { idSourceFrom } from "#core/model/ids.ts";
 import type { Translation } from "./translate.ts";
 import type { Fields } from "./values.ts";
 

@@ -8,7 +8,7 @@ import type {
   SwarmMount,
   SwarmNetwork,
   SwarmSecretReference,
-} from "../docker-api/swarm-types.ts";
+} from "#docker-api/swarm-types.ts";
 import { stackOf, type Swarm, userLabels } from "./swarm.ts";
 import {
   type AddDifference,

@@ -1,6 +1,6 @@
 // Defines what the import reads from a Swarm, and answers questions about it. Pure.
 
-import { IMAGE_LABEL, STACK_LABEL } from "../docker-api/conventions.ts";
+import { IMAGE_LABEL, STACK_LABEL } from "#docker-api/conventions.ts";
 import type {
   SwarmAttachment,
   SwarmConfig,
@@ -10,7 +10,7 @@ import type {
   SwarmSecret,
   SwarmService,
   SwarmTask,
-} from "../docker-api/swarm-types.ts";
+} from "#docker-api/swarm-types.ts";
 
 export type Swarm = {
   readonly services: readonly SwarmService[];

@@ -1,7 +1,7 @@
 // Translates a Swarm into one Compose file for each stack, and lists what differs in davit. Each field of a service is
 // either written to the file or listed as a difference. Pure.
 
-import type { SwarmService } from "../docker-api/swarm-types.ts";
+import type { SwarmService } from "#docker-api/swarm-types.ts";
 import { containerKeys } from "./container.ts";
 import { deployKeys } from "./deploy.ts";
 import { declaresVolume, findNetwork, type Owners, type StackNames, StackObjects } from "./stack-objects.ts";

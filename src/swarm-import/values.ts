@@ -1,7 +1,7 @@
 // Converts Swarm's values and names to those of a Compose file, and reports the fields that the import does not
 // support. Pure.
 
-import { shortNameOf } from "../docker-api/conventions.ts";
+import { shortNameOf } from "#docker-api/conventions.ts";
 
 /** A part of a Compose file. */
 export type Fields = Readonly<Record<string, unknown>>;

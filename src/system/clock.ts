@@ -3,7 +3,7 @@
 
 import { dlopen, FFIType, ptr } from "bun:ffi";
 import { readFileSync } from "node:fs";
-import { type Clock, MAX_TIMEOUT_MS, type Timer } from "../ports/clock.ts";
+import { type Clock, MAX_TIMEOUT_MS, type Timer } from "#ports/clock.ts";
 
 const CLOCK_BOOTTIME = 7;
 

@@ -1,7 +1,7 @@
 // Implements the Hasher interface with synchronous SHA-256.
 
 import { createHash } from "node:crypto";
-import type { Hasher } from "../ports/hasher.ts";
+import type { Hasher } from "#ports/hasher.ts";
 
 export function createHasher(): Hasher {
   return {

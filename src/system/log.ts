@@ -2,7 +2,7 @@
 // sessions opened node=n1`.
 
 import { configureSync, getLogger, type Logger, type LogRecord } from "@logtape/logtape";
-import type { Log, LogFields } from "../ports/log.ts";
+import type { Log, LogFields } from "#ports/log.ts";
 
 export type LogLevel = "debug" | "info" | "warning" | "error";
 

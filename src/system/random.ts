@@ -1,7 +1,7 @@
 // Implements the Random interface with the system's cryptographic random number generator.
 
 import { randomBytes } from "node:crypto";
-import type { Random } from "../ports/random.ts";
+import type { Random } from "#ports/random.ts";
 
 export function createSystemRandom(): Random {
   return {

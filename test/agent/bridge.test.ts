@@ -2,8 +2,8 @@
 // other options.
 
 import { describe, expect, test } from "vitest";
-import { findBridgeMismatch, bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
-import { renderCreateBody } from "../../workers/agent/engine/create-body.ts";
+import { findBridgeMismatch, bridgeOptions } from "#workers/agent/engine/bridge-options.ts";
+import { renderCreateBody } from "#workers/agent/engine/create-body.ts";
 import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const PREFIX = "com.docker.network";

@@ -1,9 +1,9 @@
 // Tests fetching many large configs at once, as the bundle of a function requires.
 
 import { expect, test } from "vitest";
-import type { ConfigRequest } from "../../src/core/protocol/frames.ts";
-import { ConfigFetcher } from "../../workers/agent/state/config-fetcher.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import type { ConfigRequest } from "#core/protocol/frames.ts";
+import { ConfigFetcher } from "#workers/agent/state/config-fetcher.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 test("the agent fetches configs one chunk at a time, even after one config was missing, and stops when the coordinator disconnects", async () => {
   const asked: ConfigRequest[] = [];

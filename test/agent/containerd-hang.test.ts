@@ -7,7 +7,7 @@ import { writeFile } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
+import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { startSocketEngine } from "./socket-engine.ts";
 
 const SHORT_TIMEOUT_MS = 50;

@@ -6,11 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { ContainerFile } from "../../workers/agent/copy/container-files.ts";
-import { decompressed } from "../../workers/agent/copy/decompress.ts";
-import { permissionsOf } from "../../workers/agent/copy/owners.ts";
-import { pack } from "../../workers/agent/copy/pack.ts";
-import { unpack } from "../../workers/agent/copy/unpack.ts";
+import { ContainerFile } from "#workers/agent/copy/container-files.ts";
+import { decompressed } from "#workers/agent/copy/decompress.ts";
+import { permissionsOf } from "#workers/agent/copy/owners.ts";
+import { pack } from "#workers/agent/copy/pack.ts";
+import { unpack } from "#workers/agent/copy/unpack.ts";
 
 const [ROOT, NODE, GIT] = [
   { uid: 0, gid: 0 },

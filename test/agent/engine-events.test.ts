@@ -2,7 +2,7 @@
 // forever on a dead stream and start nothing, although the engine is running.
 
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
+import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
 let stop: AbortController;

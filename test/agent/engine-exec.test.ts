@@ -8,8 +8,8 @@ import type { Duplex } from "node:stream";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { startExec } from "../../workers/agent/engine/exec.ts";
-import { EngineHttp } from "../../workers/agent/engine/http-client.ts";
+import { startExec } from "#workers/agent/engine/exec.ts";
+import { EngineHttp } from "#workers/agent/engine/http-client.ts";
 
 const TERMINAL = { argv: ["true"], tty: true, stdin: false, cols: 80, rows: 24 } as const;
 

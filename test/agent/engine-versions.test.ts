@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { DaemonFacts } from "../../workers/agent/engine/daemon-facts.ts";
-import { adaptToEngine } from "../../workers/agent/engine/runtime-config.ts";
+import { DaemonFacts } from "#workers/agent/engine/daemon-facts.ts";
+import { adaptToEngine } from "#workers/agent/engine/runtime-config.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
 
 const { container } = taskAssignmentOf(1);

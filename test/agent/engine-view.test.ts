@@ -1,7 +1,7 @@
 // Tests the agent's cache of Docker's containers when a start and its event overlap.
 
 import { expect, test } from "vitest";
-import { EngineView } from "../../workers/agent/tasks/engine-view.ts";
+import { EngineView } from "#workers/agent/tasks/engine-view.ts";
 import { AgentWorld, CLUSTER_ID, taskAssignmentOf } from "./agent-world.ts";
 
 test.each([

@@ -2,10 +2,10 @@
 // newer epoch must be the one that is stored in the end.
 
 import { describe, expect, test } from "vitest";
-import type { EpochHistory } from "../../src/core/model/lease.ts";
-import { EpochStore } from "../../workers/agent/session/epoch-store.ts";
-import { settle } from "../fakes/fake-clock.ts";
-import { MemoryDisk } from "../fakes/memory-disk.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import { EpochStore } from "#workers/agent/session/epoch-store.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
+import { MemoryDisk } from "#test/fakes/memory-disk.ts";
 
 const A = { epoch: 1, nonce: "a" };
 const B = { epoch: 2, nonce: "b" };

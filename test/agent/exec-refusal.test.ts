@@ -2,8 +2,8 @@
 
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { EngineError } from "../../src/ports/container-engine.ts";
-import { serveExec } from "../../workers/agent/http/exec.ts";
+import { EngineError } from "#ports/container-engine.ts";
+import { serveExec } from "#workers/agent/http/exec.ts";
 
 test("a command that the engine refuses is a conflict, so that scripts do not try it again", async () => {
   const containers = [{ id: "c1", labels: { "davit.task": "t1" }, state: "running" }];

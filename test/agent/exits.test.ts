@@ -2,8 +2,8 @@
 // clock jump. Also tests how a task's reported status changes over time.
 
 import { describe, expect, test } from "vitest";
-import { stateRank } from "../../src/core/assignments/merge-status.ts";
-import type { TaskStatus } from "../../src/core/model/records.ts";
+import { stateRank } from "#core/assignments/merge-status.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 
 const UNLIMITED_RESTARTS = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;

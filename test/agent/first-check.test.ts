@@ -1,8 +1,8 @@
 // Tests when a new container's health check first runs, and what happens until it has passed.
 
 import { expect, test } from "vitest";
-import type { TaskAssignment } from "../../src/core/model/assignments.ts";
-import type { HealthSpec } from "../../src/core/model/service-spec.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { HealthSpec } from "#core/model/service-spec.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const HEALTH: HealthSpec = {

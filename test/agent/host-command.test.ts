@@ -1,7 +1,7 @@
 // Tests the commands that the coordinator runs on a node's host through the agent.
 
 import { expect, test } from "vitest";
-import { runHostCommand } from "../../workers/agent/http/host-command.ts";
+import { runHostCommand } from "#workers/agent/http/host-command.ts";
 
 async function* body(head: object | string, ...input: readonly string[]): AsyncGenerator<Uint8Array> {
   const line = typeof head === "string" ? head : `${JSON.stringify(head)}\n`;

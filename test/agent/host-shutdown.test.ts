@@ -2,15 +2,15 @@
 // is disconnected or does not answer.
 
 import { beforeAll, describe, expect, test } from "vitest";
-import { createVerifier } from "../../src/auth/verifier.ts";
-import type { NodeSession } from "../../src/coordinator/sessions/node-session.ts";
-import type { PeerLinks } from "../../src/ports/peer-links.ts";
-import { isHostStopping } from "../../workers/agent/host/host-stopping.ts";
+import { createVerifier } from "#auth/verifier.ts";
+import type { NodeSession } from "#coordinator/sessions/node-session.ts";
+import type { PeerLinks } from "#ports/peer-links.ts";
+import { isHostStopping } from "#workers/agent/host/host-stopping.ts";
 import {
   FIRST_RESPONSE_TIMEOUT_MS,
   PEER_REROUTE_MS,
   MAX_SHUTDOWN_DELAY_MS,
-} from "../../workers/agent/session/host-shutdown.ts";
+} from "#workers/agent/session/host-shutdown.ts";
 import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 

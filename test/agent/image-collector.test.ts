@@ -1,15 +1,10 @@
 // Tests which images the agent removes from a node and which it keeps.
 
 import { describe, expect, test } from "vitest";
-import type { ResolveImageResponse } from "../../src/core/protocol/image-calls.ts";
-import {
-  ImagePruner,
-  isSpaceShort,
-  KEEP_UNUSED_MS,
-  selectImagesToPrune,
-} from "../../workers/agent/tasks/image-pruner.ts";
+import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
+import { ImagePruner, isSpaceShort, KEEP_UNUSED_MS, selectImagesToPrune } from "#workers/agent/tasks/image-pruner.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
-import { silentLog } from "../fakes/silent-log.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 
 const DAY_MS = 24 * 3_600_000;
 

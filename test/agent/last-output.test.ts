@@ -1,8 +1,8 @@
 // Tests which of a container's output the agent reports with its task.
 
 import { expect, test } from "vitest";
-import type { ContainerEngine } from "../../src/ports/container-engine.ts";
-import { readLastLogLines } from "../../workers/agent/engine/run-command.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
+import { readLastLogLines } from "#workers/agent/engine/run-command.ts";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 test.each([

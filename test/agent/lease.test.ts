@@ -10,7 +10,7 @@ import {
   recordHeartbeatSent,
   initialLease,
   applyRenewal,
-} from "../../workers/agent/session/lease-store.ts";
+} from "#workers/agent/session/lease-store.ts";
 
 const LEASE_MS = 6_000;
 

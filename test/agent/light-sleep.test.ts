@@ -1,11 +1,11 @@
 // Tests when the agent freezes and thaws the task of a service that sleeps lightly.
 
 import { expect, test } from "vitest";
-import type { ServiceRoutes } from "../../src/core/model/routes.ts";
-import { type Freezer, LightSleep, type RunningContainer } from "../../workers/agent/sleep/light-sleep.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { silentLog } from "../fakes/silent-log.ts";
-import { template } from "../fakes/world-model.ts";
+import type { ServiceRoutes } from "#core/model/routes.ts";
+import { type Freezer, LightSleep, type RunningContainer } from "#workers/agent/sleep/light-sleep.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const HEALTH = { ...template().health, probe: { kind: "http", port: 80, path: "/" }, intervalMs: 1_000 } as const;

@@ -2,7 +2,7 @@
 // published ports.
 
 import { describe, expect, test } from "vitest";
-import { ListenerReader, parseListeners } from "../../workers/agent/host/listening.ts";
+import { ListenerReader, parseListeners } from "#workers/agent/host/listening.ts";
 
 const HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
 

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { networkMountsIn } from "../../workers/agent/host/network-mounts.ts";
+import { networkMountsIn } from "#workers/agent/host/network-mounts.ts";
 
 test("shares count, unless they are Docker's volumes or a local disk covers a part of them", () => {
   const table = [

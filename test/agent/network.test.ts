@@ -2,14 +2,14 @@
 // a container starts. The agent and the coordinator's session are real, and the network controllers are fakes.
 
 import { beforeAll, describe, expect, test } from "vitest";
-import { FIRST_PROTOCOL } from "../../src/core/model/features.ts";
-import type { EpochHistory } from "../../src/core/model/lease.ts";
-import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
-import { asId, type TaskId } from "../../src/core/model/ids.ts";
-import { createVerifier } from "../../src/auth/verifier.ts";
-import type { NetworkController, NetworkView } from "../../src/ports/node-network.ts";
-import type { PeerLinks } from "../../src/ports/peer-links.ts";
-import { createHasher } from "../../src/system/hasher.ts";
+import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/routes.ts";
+import { asId, type TaskId } from "#core/model/ids.ts";
+import { createVerifier } from "#auth/verifier.ts";
+import type { NetworkController, NetworkView } from "#ports/node-network.ts";
+import type { PeerLinks } from "#ports/peer-links.ts";
+import { createHasher } from "#system/hasher.ts";
 import { NODE, NODE_ID, type AgentWorld, sectionsOf, taskId, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 

@@ -2,17 +2,17 @@
 // the network is a pair of queues.
 
 import { beforeAll } from "vitest";
-import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
-import { createSigner } from "../../src/auth/signer.ts";
-import { createVerifier } from "../../src/auth/verifier.ts";
-import { asId, type NodeId } from "../../src/core/model/ids.ts";
-import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "../../src/core/model/routes.ts";
-import type { PeerLinks, PeerStream } from "../../src/ports/peer-links.ts";
-import type { Claims, Signer } from "../../src/ports/signer.ts";
-import { Peers } from "../../workers/agent/peers/peers.ts";
-import { FakeClock, settle } from "../fakes/fake-clock.ts";
+import { createIssuerKey, type IssuerKeyPair } from "#auth/keys.ts";
+import { createSigner } from "#auth/signer.ts";
+import { createVerifier } from "#auth/verifier.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "#core/model/routes.ts";
+import type { PeerLinks, PeerStream } from "#ports/peer-links.ts";
+import type { Claims, Signer } from "#ports/signer.ts";
+import { Peers } from "#workers/agent/peers/peers.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
 import { taskId } from "./agent-world.ts";
-import { silentLog } from "../fakes/silent-log.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 import { until } from "./link.ts";
 
 export const [SELF, PEER, THIRD] = [1, 2, 3].map((number) => asId<"node">(`n${number}`.padEnd(25, "0"))) as [

@@ -3,7 +3,7 @@
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { taskId } from "./agent-world.ts";
-import { settle } from "../fakes/fake-clock.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
 import { until } from "./link.ts";
 import {
   endpoint,

@@ -3,17 +3,12 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { stateRank } from "../../src/core/assignments/merge-status.ts";
-import type { TaskId } from "../../src/core/model/ids.ts";
-import type { DesiredState, TaskStatus } from "../../src/core/model/records.ts";
-import { planAgent } from "../../workers/agent/plan/plan-agent.ts";
-import { firstRun } from "../../workers/agent/plan/transitions.ts";
-import {
-  describeOperation,
-  type PlanInput,
-  type ObservedContainer,
-  type TaskRun,
-} from "../../workers/agent/plan/types.ts";
+import { stateRank } from "#core/assignments/merge-status.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { DesiredState, TaskStatus } from "#core/model/records.ts";
+import { planAgent } from "#workers/agent/plan/plan-agent.ts";
+import { firstRun } from "#workers/agent/plan/transitions.ts";
+import { describeOperation, type PlanInput, type ObservedContainer, type TaskRun } from "#workers/agent/plan/types.ts";
 import { AgentWorld, CLUSTER_ID, IMAGE, NODE, NODE_ID, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const NOW_MS = 1_800_000_000_000;

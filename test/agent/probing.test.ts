@@ -1,10 +1,10 @@
 // Tests when a container is probed and how the results determine its health, using a fake clock.
 
 import { expect, test } from "vitest";
-import type { HealthSpec } from "../../src/core/model/service-spec.ts";
-import type { ProbeTarget } from "../../workers/agent/plan/types.ts";
-import { Prober } from "../../workers/agent/tasks/prober.ts";
-import { FakeClock, settle } from "../fakes/fake-clock.ts";
+import type { HealthSpec } from "#core/model/service-spec.ts";
+import type { ProbeTarget } from "#workers/agent/plan/types.ts";
+import { Prober } from "#workers/agent/tasks/prober.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
 import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const HEALTH: HealthSpec = {

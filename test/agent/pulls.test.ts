@@ -2,9 +2,9 @@
 // come from Docker's source (20.10 to 29) and from registries.
 
 import { afterEach, describe, expect, test } from "vitest";
-import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
-import { classifyPullError } from "../../workers/agent/engine/pull-errors.ts";
-import { createProgressCheck } from "../../workers/agent/engine/streams.ts";
+import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
+import { classifyPullError } from "#workers/agent/engine/pull-errors.ts";
+import { createProgressCheck } from "#workers/agent/engine/streams.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
 let engine: SocketEngine | undefined;

@@ -1,12 +1,12 @@
 // Tests how listening ports decide when a task becomes ready for connections, and what its agent reports about them.
 
 import { describe, expect, test } from "vitest";
-import { readinessPortsOf, withExposedPorts } from "../../src/core/assignments/readiness-ports.ts";
-import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/assignments.ts";
-import { readListenersOfProcess, readSocketCounters } from "../../workers/agent/host/listening.ts";
-import { serviceOf } from "../fakes/stacks.ts";
-import { template } from "../fakes/world-model.ts";
+import { readinessPortsOf, withExposedPorts } from "#core/assignments/readiness-ports.ts";
+import type { PortSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import type { ReadinessPorts, TaskAssignment } from "#core/model/assignments.ts";
+import { readListenersOfProcess, readSocketCounters } from "#workers/agent/host/listening.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 async function started(changes: Partial<TaskAssignment>, ...listeners: readonly string[]): Promise<AgentWorld> {

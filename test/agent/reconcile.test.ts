@@ -2,9 +2,9 @@
 // it leaves foreign containers alone.
 
 import { describe, expect, test } from "vitest";
-import type { TaskAssignment, VolumeAssignment } from "../../src/core/model/assignments.ts";
-import type { DownloadProgress } from "../../src/ports/container-engine.ts";
-import { PROGRESS_INTERVAL_MS } from "../../workers/agent/tasks/slow-downloads.ts";
+import type { TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import type { DownloadProgress } from "#ports/container-engine.ts";
+import { PROGRESS_INTERVAL_MS } from "#workers/agent/tasks/slow-downloads.ts";
 import { AgentWorld, CLUSTER_ID, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const VOLUME: VolumeAssignment = {

@@ -1,8 +1,8 @@
 // Tests how a node asks a registry for a digest, against a registry on loopback.
 
 import { expect, onTestFinished, test } from "vitest";
-import { repositoryPathOf } from "../../workers/agent/engine/image-reference.ts";
-import { resolveDigest, tryLogin } from "../../workers/agent/images/registry-client.ts";
+import { repositoryPathOf } from "#workers/agent/engine/image-reference.ts";
+import { resolveDigest, tryLogin } from "#workers/agent/images/registry-client.ts";
 
 const DIGEST = `sha256:${"a".repeat(64)}`;
 const SETTINGS = { mirrors: [], insecureHosts: [], noProxy: [] };

@@ -2,13 +2,13 @@
 // reported time, never against the node's wall clock.
 
 import { beforeAll, describe, expect, test } from "vitest";
-import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
-import { createSigner } from "../../src/auth/signer.ts";
-import { createVerifier } from "../../src/auth/verifier.ts";
-import type { Claims } from "../../src/ports/signer.ts";
-import { checkRequestToken, type RequestContext } from "../../workers/agent/session/check-token.ts";
-import { CoordinatorClock } from "../../workers/agent/session/issuer.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { createIssuerKey, type IssuerKeyPair } from "#auth/keys.ts";
+import { createSigner } from "#auth/signer.ts";
+import { createVerifier } from "#auth/verifier.ts";
+import type { Claims } from "#ports/signer.ts";
+import { checkRequestToken, type RequestContext } from "#workers/agent/session/check-token.ts";
+import { CoordinatorClock } from "#workers/agent/session/issuer.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { NODE_ID } from "./agent-world.ts";
 
 const ISSUER_MS = 1_900_000_000_000;

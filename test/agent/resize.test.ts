@@ -2,9 +2,9 @@
 // A refusal is reported and not retried.
 
 import { describe, expect, test } from "vitest";
-import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
-import type { TaskAssignment } from "../../src/core/model/assignments.ts";
-import { renderUpdateBody } from "../../workers/agent/engine/create-body.ts";
+import type { ResourceSpec } from "#core/model/service-spec.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { renderUpdateBody } from "#workers/agent/engine/create-body.ts";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 const MIB = 1_048_576;

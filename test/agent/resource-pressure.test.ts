@@ -1,10 +1,10 @@
 // Tests the limits at which a node's disk and memory count as low, and when the agent checks its conditions.
 
 import { expect, test } from "vitest";
-import { conditionLabels, describeCondition } from "../../src/core/model/node-conditions.ts";
-import { ConditionMonitor } from "../../workers/agent/host/condition-monitor.ts";
-import { type Capacity, diskPressure, memoryPressure } from "../../workers/agent/host/resource-pressure.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { conditionLabels, describeCondition } from "#core/model/node-conditions.ts";
+import { ConditionMonitor } from "#workers/agent/host/condition-monitor.ts";
+import { type Capacity, diskPressure, memoryPressure } from "#workers/agent/host/resource-pressure.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const GIB = 1024 ** 3;
 const PLENTY: Capacity = { free: 10 * GIB, total: 20 * GIB };

@@ -1,10 +1,10 @@
 // Tests whom an agent and a coordinator accept at the other end of a session: signatures, epochs and issuer keys.
 
 import { describe, expect, test } from "vitest";
-import { createIssuerKey } from "../../src/auth/keys.ts";
-import type { EpochHistory } from "../../src/core/model/lease.ts";
-import type { Claims } from "../../src/ports/signer.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { createIssuerKey } from "#auth/keys.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { Claims } from "#ports/signer.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide } from "./coordinator-side.ts";
 import { until } from "./link.ts";

@@ -1,8 +1,8 @@
 // Tests a session's lease and heartbeats, also when clocks jump or the network drops frames.
 
 import { describe, expect, test } from "vitest";
-import { encodeFrame } from "../../src/core/protocol/codec.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { encodeFrame } from "#core/protocol/codec.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide } from "./coordinator-side.ts";
 import { CHAIN, connected, keys } from "./connected-session.ts";

@@ -1,10 +1,10 @@
 // Tests sidecars on a node: a sidecar's container uses the network of its main task, and ends and restarts with it.
 
 import { expect, test } from "vitest";
-import type { TaskAssignment } from "../../src/core/model/assignments.ts";
-import { renderCreateBody } from "../../workers/agent/engine/create-body.ts";
-import { probeOf } from "../../workers/agent/plan/health.ts";
-import { firstRun } from "../../workers/agent/plan/transitions.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { renderCreateBody } from "#workers/agent/engine/create-body.ts";
+import { probeOf } from "#workers/agent/plan/health.ts";
+import { firstRun } from "#workers/agent/plan/transitions.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const MAIN = taskAssignmentOf(1, { serviceName: "shop_vpn", stack: "shop" });

@@ -4,8 +4,8 @@ import { mkdtempSync, readdirSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { TaskAssignment } from "../../src/core/model/assignments.ts";
-import { prepareSubpaths } from "../../workers/agent/engine/subpaths.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { prepareSubpaths } from "#workers/agent/engine/subpaths.ts";
 
 test("a nested folder is created and mounted by its host path, but never through a link or for a confined stack", async () => {
   const root = mkdtempSync(join(tmpdir(), "davit-subpaths-"));

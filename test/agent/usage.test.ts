@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { containerCounters, hostCounters } from "../../workers/agent/host/usage.ts";
+import { containerCounters, hostCounters } from "#workers/agent/host/usage.ts";
 
 const id = "3f".repeat(32);
 const CONTAINER = { id, pid: 42, networkNamespacePath: "/run/docker/netns/1" };

@@ -1,10 +1,10 @@
 // Tests the agent as the witness of a pair, and the proof with which it refuses a coordinator, with real keys.
 
 import { beforeAll, expect, test } from "vitest";
-import { createIssuerKey } from "../../src/auth/keys.ts";
-import { createSigner } from "../../src/auth/signer.ts";
-import type { AgentFrame } from "../../src/core/protocol/frames.ts";
-import type { Claims } from "../../src/ports/signer.ts";
+import { createIssuerKey } from "#auth/keys.ts";
+import { createSigner } from "#auth/signer.ts";
+import type { AgentFrame } from "#core/protocol/frames.ts";
+import type { Claims } from "#ports/signer.ts";
 import { type AgentWorld, NODE_ID } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 import { createLink } from "./link.ts";

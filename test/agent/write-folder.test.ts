@@ -17,10 +17,10 @@ import { tmpdir } from "node:os";
 import { join, posix } from "node:path";
 import { array, assert as check, constantFrom, nat, property, record } from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { readFolder } from "../../src/cli/read-folder.ts";
-import { decodeFolder, encodeFolder, type FolderEntry } from "../../src/core/model/folder-contents.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { writeFolder } from "../../workers/agent/state/write-folder.ts";
+import { readFolder } from "#cli/read-folder.ts";
+import { decodeFolder, encodeFolder, type FolderEntry } from "#core/model/folder-contents.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { writeFolder } from "#workers/agent/state/write-folder.ts";
 
 let here: string;
 let there: string;

@@ -1,12 +1,12 @@
 // Tests access control of the API: tokens, roles and the owner's socket.
 
 import { describe, expect, test } from "vitest";
-import { createIssuerKey } from "../../src/auth/keys.ts";
-import { createSigner } from "../../src/auth/signer.ts";
-import { createClient } from "../../src/client/client.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { Claims } from "../../src/ports/signer.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { createIssuerKey } from "#auth/keys.ts";
+import { createSigner } from "#auth/signer.ts";
+import { createClient } from "#client/client.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Claims } from "#ports/signer.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve, type Serving } from "./serving.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);

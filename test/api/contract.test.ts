@@ -2,9 +2,9 @@
 
 import { z } from "@hono/zod-openapi";
 import { describe, expect, test } from "vitest";
-import { progressView } from "../../src/api/progress.ts";
-import { ENDPOINTS } from "../../src/contract/api.ts";
-import { progressSchema } from "../../src/contract/system.ts";
+import { progressView } from "#api/progress.ts";
+import { ENDPOINTS } from "#contract/api.ts";
+import { progressSchema } from "#contract/system.ts";
 import { populateCluster, ownCertificate } from "./populate-cluster.ts";
 import { serve } from "./serving.ts";
 

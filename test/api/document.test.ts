@@ -4,11 +4,11 @@
 import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import addFormats from "ajv-formats";
 import { describe, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
-import { configOf, digestOf } from "../images/archives.ts";
-import { startReceiver } from "../fakes/http-receiver.ts";
+import { asId } from "#core/model/ids.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
+import { configOf, digestOf } from "#test/images/archives.ts";
+import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { populateCluster, ownCertificate } from "./populate-cluster.ts";
 import { serve, type Serving } from "./serving.ts";
 

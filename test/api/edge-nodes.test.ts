@@ -1,12 +1,12 @@
 // Tests that requests to the API do not wait for edge nodes that have nothing to do with them, or do not answer.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { templateFor, withSites } from "../fakes/sites.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { asId } from "#core/model/ids.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { templateFor, withSites } from "#test/fakes/sites.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { collect, serve, until } from "./serving.ts";
-import { pinFrom } from "../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 async function deployed(constraint: string, clock = new FakeClock()) {
   const serving = await serve({ clock });

@@ -3,9 +3,9 @@
 
 import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { createClient } from "#client/client.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { collect, deploy, refusal, serve, until } from "./serving.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);

@@ -1,9 +1,9 @@
 // Tests the responses of the API's endpoints.
 
 import { describe, expect, test } from "vitest";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 
 const SHOP = stackOf("shop", [

@@ -1,9 +1,9 @@
 // Tests what a deployment asks the nodes before it decides: their ports in use, and their Docker volumes.
 
 import { expect, test } from "vitest";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 
 const WITH_DATA = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "shop_data" })]);

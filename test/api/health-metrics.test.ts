@@ -1,9 +1,9 @@
 // Tests the metrics of replicas, restarts, jobs, disks and problems.
 
 import { expect, onTestFinished, test } from "vitest";
-import { settle } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, serve, type Serving } from "./serving.ts";
 
 async function scrape({ url }: Serving, token: string): Promise<string> {

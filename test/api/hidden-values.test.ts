@@ -2,8 +2,8 @@
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import type { StackSpec } from "../../src/core/model/service-spec.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve } from "./serving.ts";
 
 const PLANTED = "planted-value-7";

@@ -2,9 +2,9 @@
 // refused if it has none. It is never ignored.
 
 import { describe, expect, test } from "vitest";
-import { ENDPOINTS } from "../../src/contract/api.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import { ENDPOINTS } from "#contract/api.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web"), serviceOf("shop", "store", { replicas: 1, volume: "data" })]);

@@ -2,10 +2,10 @@
 // with a reason.
 
 import { describe, expect, test } from "vitest";
-import type { JobSpec } from "../../src/core/model/job.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import type { JobSpec } from "#core/model/job.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";
 
 function jobOf(name: string, changes: Partial<JobSpec> = {}): ServiceSpec {

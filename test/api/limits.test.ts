@@ -3,14 +3,14 @@
 
 import { connect, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { IdempotencyCache } from "../../src/api/idempotency-cache.ts";
-import { MAX_REQUESTS_PER_TOKEN } from "../../src/api/limits.ts";
-import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "../../src/api/request-body.ts";
-import type { ApiContext } from "../../src/api/context.ts";
-import type { DavitClient } from "../../src/client/types.ts";
-import type { LogMessage } from "../../src/contract/tasks.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { IdempotencyCache } from "#api/idempotency-cache.ts";
+import { MAX_REQUESTS_PER_TOKEN } from "#api/limits.ts";
+import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "#api/request-body.ts";
+import type { ApiContext } from "#api/context.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { LogMessage } from "#contract/tasks.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { collect, deploy, serve, type Serving, until } from "./serving.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);

@@ -1,7 +1,7 @@
 // Tests requests that name more objects than fit into a URL.
 
 import { expect, test } from "vitest";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 
 test("the progress of 600 services can be followed until all are done", async () => {

@@ -2,8 +2,8 @@
 
 import { request } from "node:http";
 import { describe, expect, test } from "vitest";
-import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
-import { ENDPOINTS } from "../../src/contract/api.ts";
+import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import { ENDPOINTS } from "#contract/api.ts";
 import { refusal, serve } from "./serving.ts";
 
 const NAMES = [

@@ -1,14 +1,14 @@
 // Tests that read requests cannot use up the nodes' streams, and that a viewer makes davit install nothing.
 
 import { expect, test } from "vitest";
-import type { Actor } from "../../src/api/context.ts";
-import { NodeStreamLimits, RequestLimits } from "../../src/api/limits.ts";
-import { NodeQueries } from "../../src/api/node-queries.ts";
-import { scopesOfRole, scopesOfToken } from "../../src/auth/roles.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { Role, UserToken } from "../../src/core/model/records.ts";
-import { settle } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";
+import type { Actor } from "#api/context.ts";
+import { NodeStreamLimits, RequestLimits } from "#api/limits.ts";
+import { NodeQueries } from "#api/node-queries.ts";
+import { scopesOfRole, scopesOfToken } from "#auth/roles.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Role, UserToken } from "#core/model/records.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 
 function actorOf(name: string, role: Role = "viewer"): Actor {

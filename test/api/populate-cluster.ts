@@ -1,10 +1,10 @@
 // Fills a served cluster with records of every kind, for tests that check every API response.
 
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
-import type { CertificateRequest } from "../../src/contract/ingress.ts";
-import { networkOf, serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import type { CertificateRequest } from "#contract/ingress.ts";
+import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, type Serving } from "./serving.ts";
 
 /** Creates a certificate for shop.example.com, signed by an external authority. */

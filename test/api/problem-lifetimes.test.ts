@@ -2,16 +2,16 @@
 // depend on both.
 
 import { expect, onTestFinished, test } from "vitest";
-import type { ClusterProblem } from "../../src/contract/status.ts";
-import { withFailureHistory } from "../../src/core/facts/crash-loops.ts";
-import { DiskFullError } from "../../src/core/model/errors.ts";
-import type { Task, TaskStatus } from "../../src/core/model/records.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { settle } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { withFailureHistory } from "#core/facts/crash-loops.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import type { Task, TaskStatus } from "#core/model/records.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, serve, type Serving } from "./serving.ts";
-import { allLists, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const [MINUTE_MS, DAY_MS] = [60_000, 86_400_000];
 

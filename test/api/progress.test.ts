@@ -2,10 +2,10 @@
 // while there is something to wait for.
 
 import { expect, test } from "vitest";
-import { progressView } from "../../src/api/progress.ts";
-import { RoutePropagation } from "../../src/api/route-propagation.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { progressView } from "#api/progress.ts";
+import { RoutePropagation } from "#api/route-propagation.ts";
+import { asId } from "#core/model/ids.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const two = { kind: "replicated", replicas: 2 } as const;
 

@@ -4,8 +4,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ENDPOINTS } from "../../src/contract/api.ts";
-import type { AnyEndpoint } from "../../src/contract/endpoint.ts";
+import { ENDPOINTS } from "#contract/api.ts";
+import type { AnyEndpoint } from "#contract/endpoint.ts";
 
 const PAGE = join(import.meta.dirname, "../../docs/api.md");
 const MARKER = "<!-- generated from src/contract by test/api/reference.test.ts -->";

@@ -2,10 +2,10 @@
 // refusals, and the version history.
 
 import { describe, expect, test } from "vitest";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { UpdatePolicy, UpdateStrategy } from "../../src/core/model/update-policy.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { template } from "../fakes/world-model.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";
 
 const CANARY: UpdateStrategy = { kind: "canary", canaries: { tasks: 1 }, weight: 20 };

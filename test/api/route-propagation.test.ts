@@ -1,13 +1,13 @@
 // Tests how long a change waits for the nodes to serve its HTTP routes, and what it says about those that do not.
 
 import { expect, test } from "vitest";
-import { progressView } from "../../src/api/progress.ts";
-import { RoutePropagation } from "../../src/api/route-propagation.ts";
-import { checkRoutesServed } from "../../src/cli/wait-errors.ts";
-import type { ProgressView } from "../../src/contract/system.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { AppliedGenerations } from "../../src/core/model/world.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { progressView } from "#api/progress.ts";
+import { RoutePropagation } from "#api/route-propagation.ts";
+import { checkRoutesServed } from "#cli/wait-errors.ts";
+import type { ProgressView } from "#contract/system.ts";
+import { asId } from "#core/model/ids.ts";
+import type { AppliedGenerations } from "#core/model/world.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const ROUTE = { host: "shop.test", path: "/", port: 80, tls: "auto", sticky: false } as const;
 const BEHIND = { routesApplied: 8 };

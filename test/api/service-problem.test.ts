@@ -1,16 +1,16 @@
 // Tests the problem that a service reports: why it does not run, and a hint on what to do.
 
 import { expect, test } from "vitest";
-import { progressView } from "../../src/api/progress.ts";
-import { serviceViews } from "../../src/api/service-views.ts";
-import type { ServiceView } from "../../src/contract/services.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { withoutIdleReplicas } from "../../src/core/model/scale.ts";
-import { advanceTask } from "../fakes/model-agents.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB, template, UNTIL_DONE, WorldModel } from "../fakes/world-model.ts";
+import { progressView } from "#api/progress.ts";
+import { serviceViews } from "#api/service-views.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { asId } from "#core/model/ids.ts";
+import { withoutIdleReplicas } from "#core/model/scale.ts";
+import { advanceTask } from "#test/fakes/model-agents.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB, template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 import { deploy, serve } from "./serving.ts";
-import { allLists, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 

@@ -3,11 +3,11 @@
 
 import { createHash } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import type { DavitClient } from "../../src/client/types.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { PortSpec, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
-import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../fakes/stacks.ts";
+import { createClient } from "#client/client.ts";
+import type { DavitClient } from "#client/types.ts";
+import { asId } from "#core/model/ids.ts";
+import type { PortSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import { confinedTo, grant } from "./confined/set-up.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 

@@ -1,16 +1,16 @@
 // Tests how GET /v1/status, the watch stream and `davit status` show the cluster's problems.
 
 import { expect, onTestFinished, test } from "vitest";
-import { createColorizer } from "../../src/cli/render/color.ts";
-import { renderControllers } from "../../src/cli/render/status.ts";
-import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
-import { createTransport } from "../../src/client/transport.ts";
-import { getStatus } from "../../src/contract/status.ts";
-import type { WatchState } from "../../src/contract/watch.ts";
-import { Harness } from "../cli/harness.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import { createColorizer } from "#cli/render/color.ts";
+import { renderControllers } from "#cli/render/status.ts";
+import { readEvents, type ServerEvent } from "#client/sse.ts";
+import { createTransport } from "#client/transport.ts";
+import { getStatus } from "#contract/status.ts";
+import type { WatchState } from "#contract/watch.ts";
+import { Harness } from "#test/cli/harness.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { populateCluster } from "./populate-cluster.ts";
 import { collect, deploy, serve, type Serving, until } from "./serving.ts";
 

@@ -3,12 +3,12 @@
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
-import type { EventView, ProgressView } from "../../src/contract/system.ts";
-import type { LogMessage } from "../../src/contract/tasks.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../src/core/protocol/exec-frames.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { UNTIL_DONE } from "../fakes/world-model.ts";
+import type { EventView, ProgressView } from "#contract/system.ts";
+import type { LogMessage } from "#contract/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { UNTIL_DONE } from "#test/fakes/world-model.ts";
 import { collect, deploy, serve, until } from "./serving.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);

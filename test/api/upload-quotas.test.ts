@@ -3,10 +3,10 @@
 import { createHash } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import type { DavitClient } from "../../src/client/types.ts";
-import { UPLOAD_RETENTION_MS } from "../../src/images/blob-store.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { DavitClient } from "#client/types.ts";
+import { UPLOAD_RETENTION_MS } from "#images/blob-store.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { collect, deploy, refusal, serve, until } from "./serving.ts";
 
 const MIB = 1024 * 1024;

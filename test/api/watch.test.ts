@@ -2,11 +2,11 @@
 // events and audit entries, and the caller's role.
 
 import { expect, onTestFinished, test } from "vitest";
-import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
-import { createTransport } from "../../src/client/transport.ts";
-import type { EventView } from "../../src/contract/system.ts";
-import { watch, type WatchState } from "../../src/contract/watch.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { readEvents, type ServerEvent } from "#client/sse.ts";
+import { createTransport } from "#client/transport.ts";
+import type { EventView } from "#contract/system.ts";
+import { watch, type WatchState } from "#contract/watch.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { populateCluster } from "./populate-cluster.ts";
 import { collect, refusal, serve, type Serving, until } from "./serving.ts";
 

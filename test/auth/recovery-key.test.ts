@@ -8,9 +8,9 @@ import {
   parseRecoveryKey,
   recoveryPassword,
   encryptStateBackup,
-} from "../../src/auth/recovery-key.ts";
-import type { StateBackupHeader } from "../../src/core/model/state-backup.ts";
-import { createSystemRandom } from "../../src/system/random.ts";
+} from "#auth/recovery-key.ts";
+import type { StateBackupHeader } from "#core/model/state-backup.ts";
+import { createSystemRandom } from "#system/random.ts";
 
 const HEADER: StateBackupHeader = {
   format: 1,

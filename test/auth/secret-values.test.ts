@@ -1,7 +1,7 @@
 // Tests the values that are derived from the cluster's key.
 
 import { expect, test } from "vitest";
-import { deriveBackupPassword } from "../../src/auth/secret-values.ts";
+import { deriveBackupPassword } from "#auth/secret-values.ts";
 
 test("the default password of volume backups depends only on the cluster's key, and never changes between releases", () => {
   const passwordOf = (byte: number): string =>

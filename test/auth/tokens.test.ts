@@ -1,14 +1,14 @@
 // Tests token signing and verification, key rotation, claims, roles, and the encryption of stored secrets.
 
 import { describe, expect, test } from "vitest";
-import { checkClaims, type ExpectedClaims } from "../../src/auth/claims.ts";
-import { createIssuerKey } from "../../src/auth/keys.ts";
-import { isAllowed, mayDeployAnyStack, scopesOfRole } from "../../src/auth/roles.ts";
-import { encrypt, decrypt } from "../../src/auth/encryption.ts";
-import { createSigner } from "../../src/auth/signer.ts";
-import { createVerifier } from "../../src/auth/verifier.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { Claims } from "../../src/ports/signer.ts";
+import { checkClaims, type ExpectedClaims } from "#auth/claims.ts";
+import { createIssuerKey } from "#auth/keys.ts";
+import { isAllowed, mayDeployAnyStack, scopesOfRole } from "#auth/roles.ts";
+import { encrypt, decrypt } from "#auth/encryption.ts";
+import { createSigner } from "#auth/signer.ts";
+import { createVerifier } from "#auth/verifier.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Claims } from "#ports/signer.ts";
 
 const CLAIMS: Claims = {
   iss: "cluster",

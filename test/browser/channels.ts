@@ -1,7 +1,7 @@
 // Adds notification channels to the sample cluster. Their receivers listen on loopback until the test ends.
 
 import { onTestFinished } from "vitest";
-import type { Serving } from "../api/serving.ts";
+import type { Serving } from "#test/api/serving.ts";
 
 type Receiver = { readonly url: string; readonly paths: string[]; status: number };
 

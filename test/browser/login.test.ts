@@ -1,7 +1,7 @@
 // Tests the login page of the dashboard that the ingress serves, in a browser over HTTPS.
 
 import { expect, onTestFinished, test } from "vitest";
-import { DASHBOARD_HOST, shareDashboard } from "../dashboard/shared-dashboard.ts";
+import { DASHBOARD_HOST, shareDashboard } from "#test/dashboard/shared-dashboard.ts";
 import { expectText, visit } from "./chromium.ts";
 import { expectUsableAtAllSizes } from "./screenshots.ts";
 import { createShopOpener } from "./shop.ts";

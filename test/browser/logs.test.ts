@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { DASHBOARD_HOST, shareDashboard } from "../dashboard/shared-dashboard.ts";
-import { NodeLogs, type TimedText } from "../fakes/node-logs.ts";
+import { DASHBOARD_HOST, shareDashboard } from "#test/dashboard/shared-dashboard.ts";
+import { NodeLogs, type TimedText } from "#test/fakes/node-logs.ts";
 import { expectText, navigate, visit } from "./chromium.ts";
 import { expectUsableAtAllSizes } from "./screenshots.ts";
 import { createShopOpener, type Shop } from "./shop.ts";

@@ -4,13 +4,13 @@
 import { Duplex } from "node:stream";
 import type { Browser, Locator } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
-import { deployUpload } from "../../src/dashboard/deploy.ts";
-import { createUploadLoader } from "../../src/dashboard/upload-loader.ts";
-import type { Role } from "../../src/core/model/records.ts";
-import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
-import { ownCertificate } from "../api/populate-cluster.ts";
-import { serve, type Serving } from "../api/serving.ts";
-import { runDashboard, type RunningDashboard } from "../dashboard/serving.ts";
+import { deployUpload } from "#dashboard/deploy.ts";
+import { createUploadLoader } from "#dashboard/upload-loader.ts";
+import type { Role } from "#core/model/records.ts";
+import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
+import { ownCertificate } from "#test/api/populate-cluster.ts";
+import { serve, type Serving } from "#test/api/serving.ts";
+import { runDashboard, type RunningDashboard } from "#test/dashboard/serving.ts";
 import { expectText, startChromium, visit, type Visit } from "./chromium.ts";
 
 const COMPOSE = `

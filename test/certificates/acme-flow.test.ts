@@ -4,12 +4,12 @@
 import { createHash } from "node:crypto";
 import { calculateJwkThumbprint, flattenedVerify, importJWK, type JWK } from "jose";
 import { afterEach, describe, expect, test } from "vitest";
-import { createAcmeIssuer } from "../../src/certificates/acme.ts";
-import { renewalId, renewalIdOf } from "../../src/certificates/inspect.ts";
-import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
-import { reasonOf } from "../../src/core/model/errors.ts";
-import type { ChallengeResponse } from "../../src/ports/certificate-issuer.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { createAcmeIssuer } from "#certificates/acme.ts";
+import { renewalId, renewalIdOf } from "#certificates/inspect.ts";
+import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ChallengeResponse } from "#ports/certificate-issuer.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const HOST = "shop.example.com";
 

@@ -3,9 +3,9 @@
 
 import { decodeProtectedHeader } from "jose";
 import { afterEach, describe, expect, test } from "vitest";
-import { createAcmeIssuer } from "../../src/certificates/acme.ts";
-import { newKey } from "../../src/certificates/x509.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { createAcmeIssuer } from "#certificates/acme.ts";
+import { newKey } from "#certificates/x509.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 type Problem = { readonly status: number; readonly type: string; readonly detail: string };
 

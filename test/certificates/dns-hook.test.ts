@@ -5,7 +5,7 @@ import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { createDnsHook } from "../../src/certificates/dns-hook.ts";
+import { createDnsHook } from "#certificates/dns-hook.ts";
 
 let folder: string;
 

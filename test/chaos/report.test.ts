@@ -13,7 +13,7 @@ import {
   renderReport,
   type RoundRecord,
   type RunRecord,
-} from "../lab/chaos/report.ts";
+} from "#test/lab/chaos/report.ts";
 
 const ROUND: RoundRecord = {
   faults: [{ kind: "host paused", host: "n1", peer: "n2", roles: ["primary"], delayMs: 0 }],

@@ -1,7 +1,7 @@
 // Tests the seeded series of faults of `npm run chaos`.
 
 import { expect, test } from "vitest";
-import { assignHosts, describeFault, FAULT_KINDS, type HostRoles, planRound } from "../lab/chaos/schedule.ts";
+import { assignHosts, describeFault, FAULT_KINDS, type HostRoles, planRound } from "#test/lab/chaos/schedule.ts";
 
 const ROLES: HostRoles = {
   hosts: ["n1", "n2", "n3"],

@@ -1,9 +1,9 @@
 // Tests that the limits on the cluster's tokens and grants do not look like a failure that passes by itself.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { grant } from "../api/confined/set-up.ts";
-import { serve, type Serving } from "../api/serving.ts";
+import { asId } from "#core/model/ids.ts";
+import { grant } from "#test/api/confined/set-up.ts";
+import { serve, type Serving } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 async function statusOf({ socketPath }: Serving, method: string, path: string, body: object): Promise<number> {

@@ -4,7 +4,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { serve, type Serving, until } from "../api/serving.ts";
+import { serve, type Serving, until } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 function composeFile(image: string): string {

@@ -5,10 +5,10 @@ import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { verifyBackup } from "../../src/cli/system/backup-file.ts";
-import type { DavitClient } from "../../src/client/types.ts";
-import { packBackup } from "../../src/store/pack-backup.ts";
-import { refusal, serve } from "../api/serving.ts";
+import { verifyBackup } from "#cli/system/backup-file.ts";
+import type { DavitClient } from "#client/types.ts";
+import { packBackup } from "#store/pack-backup.ts";
+import { refusal, serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 function folder(): string {

@@ -3,13 +3,13 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { connectTo } from "../../src/cli/connect.ts";
-import { findRunSource } from "../../src/cli/project/run-source.ts";
-import { hashSources } from "../../src/cli/stack/sources-hash.ts";
-import { createClient } from "../../src/client/client.ts";
-import type { BuildSpec } from "../../src/compose/spec/build.ts";
-import { VERSION_HISTORY_LIMIT } from "../../src/core/model/records.ts";
-import { classicFiles, configOf, digestOf, layerOf, tarOf } from "../images/archives.ts";
+import { connectTo } from "#cli/connect.ts";
+import { findRunSource } from "#cli/project/run-source.ts";
+import { hashSources } from "#cli/stack/sources-hash.ts";
+import { createClient } from "#client/client.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import { VERSION_HISTORY_LIMIT } from "#core/model/records.ts";
+import { classicFiles, configOf, digestOf, layerOf, tarOf } from "#test/images/archives.ts";
 import { localFolder, localProject } from "./local-project.ts";
 
 const GOES_BACK = "deploy: {update_config: {failure_action: rollback}}";

@@ -1,11 +1,11 @@
 // Tests the effects and the output of the CLI commands that change nodes, registries, tokens and stacks.
 
 import { describe, expect, test } from "vitest";
-import { nodeViews } from "../../src/api/node-views.ts";
-import { renderNodes } from "../../src/cli/node/commands.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { deploy, serve, until } from "../api/serving.ts";
-import { UNTIL_DONE } from "../fakes/world-model.ts";
+import { nodeViews } from "#api/node-views.ts";
+import { renderNodes } from "#cli/node/commands.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { deploy, serve, until } from "#test/api/serving.ts";
+import { UNTIL_DONE } from "#test/fakes/world-model.ts";
 import { Harness } from "./harness.ts";
 import { folderWith, shop } from "./running-shop.ts";
 

@@ -4,7 +4,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { serve } from "../api/serving.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 import { folderWith, shop } from "./running-shop.ts";
 
@@ -125,7 +125,7 @@ describe("invalid input", () => {
   });
 
   test("a command exits with 5 and suggests davit up when the coordinator is unreachable", async () => {
-    const { createClient } = await import("../../src/client/client.ts");
+    const { createClient } = await import("#client/client.ts");
     const cli = new Harness({ client: createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" }) });
     expect(await cli.run("node", "ls", "--json")).toBe(5);
     expect(JSON.parse(cli.stderr)).toMatchObject({

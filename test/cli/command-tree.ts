@@ -1,9 +1,9 @@
 // Lists the commands of the real command tree with their flags, for the reference and for the checks of the manual.
 
 import type { Command, RouteMap } from "@stricli/core";
-import { buildCli } from "../../src/cli/app.ts";
-import type { CliContext } from "../../src/cli/context.ts";
-import { flagRow } from "../../src/cli/help.ts";
+import { buildCli } from "#cli/app.ts";
+import type { CliContext } from "#cli/context.ts";
+import { flagRow } from "#cli/help.ts";
 
 export type Target = Command<CliContext> | RouteMap<CliContext>;
 /** `names` is the flag with its short form, such as ["-f", "--file"]. `usage` is "--file FILE". */

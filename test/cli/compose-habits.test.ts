@@ -4,10 +4,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import type { NodeMetrics } from "../../src/core/model/world.ts";
-import { until } from "../api/serving.ts";
-import { template } from "../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { NodeMetrics } from "#core/model/world.ts";
+import { until } from "#test/api/serving.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { project } from "./deployed-project.ts";
 
 describe("habits from Docker Compose", () => {

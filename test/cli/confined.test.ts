@@ -4,10 +4,10 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import type { DavitClient } from "../../src/client/types.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { serve, until } from "../api/serving.ts";
+import { createClient } from "#client/client.ts";
+import type { DavitClient } from "#client/types.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { serve, until } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 const COMPOSE = `name: shop

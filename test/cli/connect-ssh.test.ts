@@ -4,10 +4,10 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { connectTo, socketTarget } from "../../src/cli/connect.ts";
-import { createClient } from "../../src/client/client.ts";
-import { INSTALLED_DATA_DIR } from "../../src/ssh/paths.ts";
-import { makeKey, startFakeHost } from "../ssh/fake-host.ts";
+import { connectTo, socketTarget } from "#cli/connect.ts";
+import { createClient } from "#client/client.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { makeKey, startFakeHost } from "#test/ssh/fake-host.ts";
 
 async function setUp(knownKey?: string) {
   const key = makeKey();

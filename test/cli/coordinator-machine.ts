@@ -3,8 +3,8 @@
 
 import { createHash } from "node:crypto";
 import { gunzipSync } from "node:zlib";
-import type { CoordinatorHost } from "../../src/cli/context.ts";
-import type { ExecOptions } from "../../src/ports/host-shell.ts";
+import type { CoordinatorHost } from "#cli/context.ts";
+import type { ExecOptions } from "#ports/host-shell.ts";
 
 /** A fake binary that starts like an x64 ELF header (see elf(5)). */
 export const NEW_BINARY = Buffer.concat([

@@ -2,13 +2,13 @@
 // host name.
 
 import { expect, test } from "vitest";
-import { RoutesBuilder } from "../../src/coordinator/documents/routes-documents.ts";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import { neededCertificates } from "../../src/core/ingress/plan-certificates.ts";
-import type { IngressSpec } from "../../src/core/model/ingress.ts";
-import { createHasher } from "../../src/system/hasher.ts";
-import { deploy, refusal, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { neededCertificates } from "#core/ingress/plan-certificates.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import { createHasher } from "#system/hasher.ts";
+import { deploy, refusal, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 const HOST = "davit.test";

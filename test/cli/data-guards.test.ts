@@ -1,14 +1,14 @@
 // Tests that the command line, a plain API request and a dry run agree on what is safe for data, also across releases.
 
 import { describe, expect, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import type { DavitClient } from "../../src/client/types.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
-import { confinedTo } from "../api/confined/set-up.ts";
+import { createClient } from "#client/client.ts";
+import type { DavitClient } from "#client/types.ts";
+import { asId } from "#core/model/ids.ts";
+import { recoveryAdvice } from "#core/volumes/data-advice.ts";
+import { confinedTo } from "#test/api/confined/set-up.ts";
 import { Harness } from "./harness.ts";
 import { mountLogsToo, N1, N2, serveShopWithReplacedData } from "./served-shop.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 const REPLACED = "shop_data.replaced-1";
 

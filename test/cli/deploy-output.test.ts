@@ -1,7 +1,7 @@
 // Tests how much `davit deploy` prints, and that its last line is true.
 
 import { expect, test } from "vitest";
-import { until } from "../api/serving.ts";
+import { until } from "#test/api/serving.ts";
 import { localProject } from "./local-project.ts";
 
 const NOTES = `name: shop

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
-import { serve, until } from "../api/serving.ts";
+import { serve, until } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 export const COMPOSE = `

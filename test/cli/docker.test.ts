@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { serve, until } from "../api/serving.ts";
+import { serve, until } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 async function setUp() {

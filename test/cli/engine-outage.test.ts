@@ -1,9 +1,9 @@
 // Tests how the CLI and the API show a node whose container engine does not respond.
 
 import { expect, test } from "vitest";
-import { applyChange } from "../../src/core/model/world.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { applyChange } from "#core/model/world.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 /**

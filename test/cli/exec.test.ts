@@ -2,10 +2,10 @@
 
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
-import type { TaskExecOptions } from "../../src/api/backend.ts";
-import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "../../src/core/protocol/exec-frames.ts";
-import { deploy, serve, until } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { TaskExecOptions } from "#api/backend.ts";
+import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
+import { deploy, serve, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 /** Starts a service whose fake containers record their input and send the output that the test specifies. */

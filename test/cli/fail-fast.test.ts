@@ -1,12 +1,12 @@
 // Tests what a deployment prints and when it ends if a container keeps crashing, and the wording of progress lines.
 
 import { expect, test } from "vitest";
-import type { CallRoute } from "../../src/client/types.ts";
-import { waitUnlessDetached } from "../../src/cli/wait.ts";
-import type { ProgressView } from "../../src/contract/system.ts";
-import type { TaskView } from "../../src/contract/tasks.ts";
-import { deploy, serve, until } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { CallRoute } from "#client/types.ts";
+import { waitUnlessDetached } from "#cli/wait.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { deploy, serve, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { progressView, taskView } from "./views.ts";
 

@@ -6,12 +6,12 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, truncateSync
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { prepareFunction } from "../../src/cli/function/built/prepare.ts";
-import { bundleFunction } from "../../src/cli/function/bundle.ts";
-import { bundleWithFiles } from "../../src/cli/function/files-bundle.ts";
-import { collectFiles, projectRootOf } from "../../src/cli/function/files.ts";
-import type { FileRequest } from "../../src/compose/x-davit/function-files.ts";
-import { serve } from "../api/serving.ts";
+import { prepareFunction } from "#cli/function/built/prepare.ts";
+import { bundleFunction } from "#cli/function/bundle.ts";
+import { bundleWithFiles } from "#cli/function/files-bundle.ts";
+import { collectFiles, projectRootOf } from "#cli/function/files.ts";
+import type { FileRequest } from "#compose/x-davit/function-files.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 type Files = Readonly<Record<string, string | Uint8Array>>;

@@ -5,10 +5,10 @@ import { randomBytes } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { FILE_VARIABLES, FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "../../src/core/model/function-files.ts";
-import { serve } from "../api/serving.ts";
-import { type Files, writeProject } from "../function/running.ts";
-import { argumentsOf } from "../remedies/commands.ts";
+import { FILE_VARIABLES, FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "#core/model/function-files.ts";
+import { serve } from "#test/api/serving.ts";
+import { type Files, writeProject } from "#test/function/running.ts";
+import { argumentsOf } from "#test/remedies/commands.ts";
 import { Harness } from "./harness.ts";
 
 const HELLO = 'export default { fetch: () => new Response("hello"), scheduled() {} };\n';

@@ -2,20 +2,14 @@
 // delays elapse immediately; longer ones elapse when the test advances the clock.
 
 import { Readable } from "node:stream";
-import type { Cluster, ClusterFlags } from "../../src/cli/clusters/choose-cluster.ts";
-import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
-import type { DavitClient } from "../../src/client/types.ts";
-import {
-  type CliContext,
-  columnsOf,
-  type StreamName,
-  type Terminal,
-  type CoordinatorHost,
-} from "../../src/cli/context.ts";
-import type { Restorer } from "../../src/ports/restorer.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
-import { runCommandLine } from "../../src/cli/run.ts";
-import { UP_HELP } from "../../src/coordinator/options.ts";
+import type { Cluster, ClusterFlags } from "#cli/clusters/choose-cluster.ts";
+import { ClusterSelection } from "#cli/clusters/cluster-selection.ts";
+import type { DavitClient } from "#client/types.ts";
+import { type CliContext, columnsOf, type StreamName, type Terminal, type CoordinatorHost } from "#cli/context.ts";
+import type { Restorer } from "#ports/restorer.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import { runCommandLine } from "#cli/run.ts";
+import { UP_HELP } from "#coordinator/options.ts";
 
 export type HarnessOptions = {
   readonly client?: DavitClient;

@@ -5,7 +5,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { serve } from "../api/serving.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 describe("unknown commands and missing arguments", () => {

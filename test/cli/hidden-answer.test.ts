@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ROOT } from "../tidy/sources.ts";
+import { ROOT } from "#test/tidy/sources.ts";
 
 test("the terminal does not show a secret's value that is entered as soon as the question appears", async () => {
   let screen = "";

@@ -5,11 +5,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { DigestAdoptionController } from "../../src/coordinator/images/digest-adoption-controller.ts";
-import { taskAssignment } from "../../src/core/assignments/assignments.ts";
-import { serve, until } from "../api/serving.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { DigestAdoptionController } from "#coordinator/images/digest-adoption-controller.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { serve, until } from "#test/api/serving.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { Harness } from "./harness.ts";
 
 const TAG = "registry.test/web:1";

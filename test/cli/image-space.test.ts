@@ -1,12 +1,12 @@
 // Tests which stored images give way when a push finds no room, and what the commands then say.
 
 import { expect, onTestFinished, test } from "vitest";
-import { imagesToKeep } from "../../src/core/commands/image-space.ts";
-import { UPLOAD_RESERVE_BYTES } from "../../src/core/model/image.ts";
-import { NoRoomError } from "../../src/images/blob-store.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { classicFiles, digestOf, layerOf, tarOf } from "../images/archives.ts";
+import { imagesToKeep } from "#core/commands/image-space.ts";
+import { UPLOAD_RESERVE_BYTES } from "#core/model/image.ts";
+import { NoRoomError } from "#images/blob-store.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { classicFiles, digestOf, layerOf, tarOf } from "#test/images/archives.ts";
 import { Harness } from "./harness.ts";
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";

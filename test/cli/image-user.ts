@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
-import type { PushedImage } from "../../src/cli/image/upload.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { classicFiles, type Files, layerOf, tarOf } from "../images/archives.ts";
+import type { PushedImage } from "#cli/image/upload.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { classicFiles, type Files, layerOf, tarOf } from "#test/images/archives.ts";
 import { Harness } from "./harness.ts";
 
 export const BASE = layerOf("base", 1_000_000);

@@ -4,14 +4,10 @@
 import { randomBytes } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import {
-  pruneUnusedImages,
-  TAGGED_IMAGE_RETENTION_MS,
-  REPLACED_IMAGE_RETENTION_MS,
-} from "../../src/core/commands/images.ts";
-import { shortReference } from "../../src/core/model/image.ts";
-import { classicFiles, digestOf, layerOf, ociFiles, pieces } from "../images/archives.ts";
+import { createClient } from "#client/client.ts";
+import { pruneUnusedImages, TAGGED_IMAGE_RETENTION_MS, REPLACED_IMAGE_RETENTION_MS } from "#core/commands/images.ts";
+import { shortReference } from "#core/model/image.ts";
+import { classicFiles, digestOf, layerOf, ociFiles, pieces } from "#test/images/archives.ts";
 import { BASE, user, version } from "./image-user.ts";
 
 test("an image push sends only the changed layer, and nothing if the cluster already has the image", async () => {

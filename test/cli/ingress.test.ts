@@ -2,9 +2,9 @@
 // about missing nodes, and authentication.
 
 import { describe, expect, test } from "vitest";
-import type { TrafficStats } from "../../src/core/model/traffic-stats.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { TrafficStats } from "#core/model/traffic-stats.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 const FIGURES: TrafficStats = {

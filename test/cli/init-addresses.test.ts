@@ -2,12 +2,12 @@
 // their public addresses, and have the private ones 10.0.0.1 to 10.0.0.3.
 
 import { expect, test } from "vitest";
-import { chooseAddresses } from "../../src/cli/init/addresses.ts";
-import type { Host } from "../../src/cli/init/plan.ts";
-import type { SshPath } from "../../src/cli/init/probes.ts";
-import { renderPlan } from "../../src/cli/init/render-plan.ts";
-import { privateAddressesOf } from "../../src/ssh/bootstrap/own-address.ts";
-import { factsOf } from "../ssh/host-facts.ts";
+import { chooseAddresses } from "#cli/init/addresses.ts";
+import type { Host } from "#cli/init/plan.ts";
+import type { SshPath } from "#cli/init/probes.ts";
+import { renderPlan } from "#cli/init/render-plan.ts";
+import { privateAddressesOf } from "#ssh/bootstrap/own-address.ts";
+import { factsOf } from "#test/ssh/host-facts.ts";
 import { bare, node, planOf } from "./init-hosts.ts";
 
 const HOSTS = ["a", "b", "c"].map((name, at) => bare(name, { addresses: `eth1 10.0.0.${at + 1}/24` }));

@@ -1,15 +1,8 @@
 // Describes hosts as `davit init` finds them, and plans for them.
 
-import {
-  findProblems,
-  type FoundCluster,
-  type Host,
-  type InitRequest,
-  type Plan,
-  planInit,
-} from "../../src/cli/init/plan.ts";
-import { invariant } from "../../src/core/model/invariant.ts";
-import { CLUSTER, factsOf } from "../ssh/host-facts.ts";
+import { findProblems, type FoundCluster, type Host, type InitRequest, type Plan, planInit } from "#cli/init/plan.ts";
+import { invariant } from "#core/model/invariant.ts";
+import { CLUSTER, factsOf } from "#test/ssh/host-facts.ts";
 
 const FINISHED: FoundCluster = {
   clusterId: CLUSTER,

@@ -4,18 +4,13 @@ import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ClusterSelection } from "../../src/cli/clusters/cluster-selection.ts";
-import type { Host } from "../../src/cli/init/plan.ts";
-import {
-  chooseContextName,
-  missingCoordinatorWarning,
-  saveContext,
-  saveHostKeys,
-} from "../../src/cli/init/user-files.ts";
-import { placesForHostKeys } from "../../src/ssh/config/resolve.ts";
+import { ClusterSelection } from "#cli/clusters/cluster-selection.ts";
+import type { Host } from "#cli/init/plan.ts";
+import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "#cli/init/user-files.ts";
+import { placesForHostKeys } from "#ssh/config/resolve.ts";
 import { Harness } from "./harness.ts";
 import { bare, node, planOf } from "./init-hosts.ts";
-import { CLUSTER } from "../ssh/host-facts.ts";
+import { CLUSTER } from "#test/ssh/host-facts.ts";
 
 function emptyHome(): { readonly HOME: string } {
   return { HOME: mkdtempSync(join(tmpdir(), "davit-init-")) };

@@ -1,8 +1,8 @@
 // Tests the `davit ipv6` commands, from the command line to the routes that nodes get.
 
 import { expect, test } from "vitest";
-import { buildMeshSection } from "../../src/core/routes/cluster-routes.ts";
-import { serve } from "../api/serving.ts";
+import { buildMeshSection } from "#core/routes/cluster-routes.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 test("a cluster of an earlier release has IPv6 off until an admin turns it on, and the nodes' routes follow", async () => {

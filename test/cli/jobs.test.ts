@@ -1,13 +1,13 @@
 // Tests the davit job commands against a test API server, and the tables that they print.
 
 import { describe, expect, test } from "vitest";
-import { renderGraph, renderRuns } from "../../src/cli/job.ts";
-import type { JobView, RunView } from "../../src/contract/jobs.ts";
-import type { JobSpec } from "../../src/core/model/job.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { deploy, serve, type Serving, until } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import { renderGraph, renderRuns } from "#cli/job.ts";
+import type { JobView, RunView } from "#contract/jobs.ts";
+import type { JobSpec } from "#core/model/job.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { Harness } from "./harness.ts";
 import { NOW_MS } from "./views.ts";
 

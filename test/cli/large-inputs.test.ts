@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { unpackBackup } from "../../src/cli/system/backup-file.ts";
-import { serve } from "../api/serving.ts";
+import { unpackBackup } from "#cli/system/backup-file.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 const LARGE = "x".repeat(100_000);

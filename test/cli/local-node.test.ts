@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { showLocalNode, throwIfOnlyNode, useLocalVolume } from "../../src/cli/node/local-node.ts";
-import type { LocalStatus } from "../../src/core/protocol/local-status.ts";
-import { serveStatus, serveVolumeUse } from "../../workers/agent/http/status-socket.ts";
+import { showLocalNode, throwIfOnlyNode, useLocalVolume } from "#cli/node/local-node.ts";
+import type { LocalStatus } from "#core/protocol/local-status.ts";
+import { serveStatus, serveVolumeUse } from "#workers/agent/http/status-socket.ts";
 import { Harness } from "./harness.ts";
 
 function newFolder(): string {

@@ -5,8 +5,8 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:f
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
-import { serve } from "../api/serving.ts";
-import { classicFiles, layerOf, tarOf } from "../images/archives.ts";
+import { serve } from "#test/api/serving.ts";
+import { classicFiles, layerOf, tarOf } from "#test/images/archives.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 /** Tags are files. The script `before-COMMAND` plays another user of the same Docker. */

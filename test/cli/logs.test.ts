@@ -5,12 +5,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { LogMessage } from "../../src/contract/tasks.ts";
-import { nodeAssignment } from "../../src/core/assignments/assignments.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { AttemptLog } from "../../src/core/protocol/log-calls.ts";
-import { collect, serve, until } from "../api/serving.ts";
-import { NodeLogs } from "../fakes/node-logs.ts";
+import type { LogMessage } from "#contract/tasks.ts";
+import { nodeAssignment } from "#core/assignments/assignments.ts";
+import { asId } from "#core/model/ids.ts";
+import type { AttemptLog } from "#core/protocol/log-calls.ts";
+import { collect, serve, until } from "#test/api/serving.ts";
+import { NodeLogs } from "#test/fakes/node-logs.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const COMPOSE = `

@@ -1,8 +1,8 @@
 // Tests that `davit service maintenance` reports success only when the nodes have applied the change.
 
 import { expect, test } from "vitest";
-import { route, stack } from "../api/confined/set-up.ts";
-import { deploy, serve } from "../api/serving.ts";
+import { route, stack } from "#test/api/confined/set-up.ts";
+import { deploy, serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 test("`service maintenance` waits for a node that is slow to apply the change, and fails if it never does", async () => {

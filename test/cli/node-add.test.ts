@@ -4,14 +4,14 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import type { JoinProgress, JoinRequest } from "../../src/contract/nodes.ts";
-import { newHostKeyOf } from "../../src/cli/node/host-keys.ts";
-import { JoinProgressPrinter } from "../../src/cli/node/join-progress.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { fingerprint, hostKeyError } from "../../src/ssh/host-keys.ts";
-import { createKeyPair } from "../../src/ssh/key-pair.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { JoinProgress, JoinRequest } from "#contract/nodes.ts";
+import { newHostKeyOf } from "#cli/node/host-keys.ts";
+import { JoinProgressPrinter } from "#cli/node/join-progress.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { fingerprint, hostKeyError } from "#ssh/host-keys.ts";
+import { createKeyPair } from "#ssh/key-pair.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, type HarnessOptions, renderScreen } from "./harness.ts";
 
 const STEPS: readonly JoinProgress[] = [
@@ -361,7 +361,7 @@ describe("SSH keys with a passphrase", () => {
   test.each(["ed25519", "rsa", "ecdsa"])(
     "`node add` prompts for the passphrase of an encrypted %s key and decrypts it",
     async (type) => {
-      const { publicKeyLine } = await import("../ssh/public-key.ts");
+      const { publicKeyLine } = await import("#test/ssh/public-key.ts");
       const { path, publicKey } = await createEncryptedKey(type);
       const { cli, requests } = await createFixtureRequiringKey({ answers: ["wrong", PASSPHRASE] });
       expect(await cli.run("node", "add", "--identity", path, "root@n1", "root@n2")).toBe(0);

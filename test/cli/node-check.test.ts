@@ -1,10 +1,10 @@
 // Tests davit node check: which connections it measures, what it prints, and its exit code.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import type { PeerCheckView } from "../../src/contract/nodes.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { serve, type Serving } from "../api/serving.ts";
+import { asId } from "#core/model/ids.ts";
+import type { PeerCheckView } from "#contract/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { serve, type Serving } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 async function startThreeNodes(): Promise<Serving & { readonly cli: Harness; readonly asked: string[] }> {

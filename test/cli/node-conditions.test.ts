@@ -1,10 +1,10 @@
 // Tests how the CLI, the API and the dashboard show a node's conditions.
 
 import { expect, test } from "vitest";
-import { applyChange } from "../../src/core/model/world.ts";
-import { nodeStatus } from "../../src/dashboard/model/status.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { applyChange } from "#core/model/world.ts";
+import { nodeStatus } from "#dashboard/model/status.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
 test.each([

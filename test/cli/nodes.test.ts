@@ -1,7 +1,7 @@
 // Tests how the CLI shows nodes and hosts that are still joining.
 
 import { expect, test } from "vitest";
-import { serve } from "../api/serving.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 test("`node ls` lists hosts that are still joining, each with its current join steps, until they become nodes", async () => {

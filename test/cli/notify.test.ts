@@ -5,8 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Webhook } from "standardwebhooks";
 import { describe, expect, test } from "vitest";
-import { refusal, serve } from "../api/serving.ts";
-import { startReceiver } from "../fakes/http-receiver.ts";
+import { refusal, serve } from "#test/api/serving.ts";
+import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 async function start() {

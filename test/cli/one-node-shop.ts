@@ -1,10 +1,10 @@
 // Defines a test fixture: the API of a cluster whose stack shop has a volume on its only node, and a way to add nodes.
 
-import { recordTransferFailure } from "../../src/core/commands/volumes/transfer-stages.ts";
-import { asId, type NodeId } from "../../src/core/model/ids.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { recordTransferFailure } from "#core/commands/volumes/transfer-stages.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 
 /** Adds a node whose agent is new enough to delete data. */
 export function join({ model }: Serving["backend"], name: string): NodeId {

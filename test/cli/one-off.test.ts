@@ -7,15 +7,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Duplex } from "node:stream";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { OneOffController } from "../../src/coordinator/scheduler/one-off-controller.ts";
-import { taskAssignment } from "../../src/core/assignments/assignments.ts";
-import type { Task } from "../../src/core/model/records.ts";
-import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../src/core/protocol/exec-frames.ts";
-import { buildServiceSection } from "../../src/core/routes/service-routes.ts";
-import { deploy, serve, until } from "../api/serving.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { OneOffController } from "#coordinator/scheduler/one-off-controller.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { Task } from "#core/model/records.ts";
+import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
+import { deploy, serve, until } from "#test/api/serving.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const SHOP = stackOf("shop", [

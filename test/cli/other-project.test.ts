@@ -5,9 +5,9 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import { serve } from "../api/serving.ts";
+import { createClient } from "#client/client.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const SHOP_REMOTE = "git@git.example.org:acme/shop.git";

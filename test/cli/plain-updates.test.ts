@@ -2,17 +2,17 @@
 // which requests are held, and what follows a failure.
 
 import { describe, expect, test } from "vitest";
-import { taskAssignment } from "../../src/core/assignments/assignments.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../src/core/model/records.ts";
-import { FreeMemory } from "../../src/core/plan/free-memory.ts";
-import { plannedGapOf } from "../../src/core/routes/planned-gap.ts";
-import { buildServiceSection } from "../../src/core/routes/service-routes.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId } from "#core/model/ids.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import { FreeMemory } from "#core/plan/free-memory.ts";
+import { plannedGapOf } from "#core/routes/planned-gap.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { localProject } from "./local-project.ts";
-import { RoutePropagation } from "../../src/api/route-propagation.ts";
-import { progressView } from "../../src/api/progress.ts";
-import { buildIngressSection } from "../../src/core/routes/ingress-routes.ts";
-import { proxyConfig } from "../../workers/agent/network/ingress/proxy-config.ts";
+import { RoutePropagation } from "#api/route-propagation.ts";
+import { progressView } from "#api/progress.ts";
+import { buildIngressSection } from "#core/routes/ingress-routes.ts";
+import { proxyConfig } from "#workers/agent/network/ingress/proxy-config.ts";
 
 const ROUTE = { "x-davit": { ingress: [{ host: "shop.test", port: 80 }] } };
 const DATA = { ...ROUTE, volumes: ["data:/data"] };

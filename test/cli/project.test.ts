@@ -3,9 +3,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { wakeServices } from "../../src/core/commands/idle-scaling.ts";
-import { readUpOptions } from "../../src/coordinator/options.ts";
-import { until } from "../api/serving.ts";
+import { wakeServices } from "#core/commands/idle-scaling.ts";
+import { readUpOptions } from "#coordinator/options.ts";
+import { until } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 import { COMPOSE, project } from "./deployed-project.ts";
 

@@ -1,8 +1,8 @@
 // Tests the output of the CLI commands that only read from the cluster.
 
 import { describe, expect, test } from "vitest";
-import { applyChanges } from "../../src/core/model/world.ts";
-import { serve, until } from "../api/serving.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { serve, until } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 import { shop } from "./running-shop.ts";
 

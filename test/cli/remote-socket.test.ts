@@ -1,11 +1,11 @@
 // Tests how many sessions the search for a socket on another machine occupies.
 
 import { expect, onTestFinished, test } from "vitest";
-import { findRemoteSocket } from "../../src/cli/remote-socket.ts";
-import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
-import { DialPolicy } from "../../src/ssh/dial-policy.ts";
-import { INSTALLED_SOCKET } from "../../src/ssh/paths.ts";
-import { credentialsOf, makeKey, startFakeHost } from "../ssh/fake-host.ts";
+import { findRemoteSocket } from "#cli/remote-socket.ts";
+import { connectAsUser } from "#ssh/bootstrap/user-connection.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { INSTALLED_SOCKET } from "#ssh/paths.ts";
+import { credentialsOf, makeKey, startFakeHost } from "#test/ssh/fake-host.ts";
 
 const SUDO_SOCKET = "/run/davit-sudo.a1b2c3/davit.sock";
 const OPENED_BY_SUDO = `denied\n${SUDO_SOCKET}\n`;

@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { serve } from "../api/serving.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 const STACK = ["compose.yaml", "services: { web: { image: web:VERSION }, api: { image: api:VERSION } }", "deploy"];

@@ -1,9 +1,9 @@
 // Tests the davit rollout commands: their output, how long they wait, and their exit codes.
 
 import { describe, expect, test } from "vitest";
-import type { UpdateStrategy } from "../../src/core/model/update-policy.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { deploy, serve, type Serving, until } from "../api/serving.ts";
+import type { UpdateStrategy } from "#core/model/update-policy.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 const CANARY: UpdateStrategy = { kind: "canary", canaries: { tasks: 1 }, weight: 10 };

@@ -1,9 +1,9 @@
 // Tests the CLI commands that explain task placement or move tasks.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { deploy, serve, type Serving, until } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { asId } from "#core/model/ids.ts";
+import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const SHOP = stackOf("shop", [

@@ -4,8 +4,8 @@ import { chmodSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { createSecretEncrypter } from "../../src/auth/secret-values.ts";
-import { serve } from "../api/serving.ts";
+import { createSecretEncrypter } from "#auth/secret-values.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 const SECRET_VALUE = "planted-value-7";

@@ -1,11 +1,11 @@
 // Defines a test fixture: the API of a cluster whose stack shop has a volume with an old copy.
 
 import { expect } from "vitest";
-import { asId, type VolumeId } from "../../src/core/model/ids.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { pinFrom } from "../fakes/pins.ts";
+import { asId, type VolumeId } from "#core/model/ids.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 export const [N1, N2] = [asId<"node">("n1"), asId<"node">("n2")];
 export const SHOP = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);

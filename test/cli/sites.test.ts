@@ -2,10 +2,10 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { chooseName } from "../../src/cli/node/add-edge.ts";
-import { formatBandwidth, parseBandwidth } from "../../src/core/model/bandwidth.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { serve } from "../api/serving.ts";
+import { chooseName } from "#cli/node/add-edge.ts";
+import { formatBandwidth, parseBandwidth } from "#core/model/bandwidth.ts";
+import { asId } from "#core/model/ids.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 async function cluster() {

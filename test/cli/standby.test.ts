@@ -4,14 +4,14 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { isCoordinatorFile, assertNoStoppedCoordinator } from "../../src/cli/standby/host.ts";
-import { throwIfOtherMemberRuns } from "../../src/cli/standby/other-member.ts";
-import { checkTakeover, describeRisk, offerToConfirmDead } from "../../src/cli/standby/takeover.ts";
-import { standbyOptions } from "../../src/cli/system/unit.ts";
-import type { StandbyView } from "../../src/contract/standby.ts";
-import { prepareStandbyData } from "../../src/coordinator/pair/hosts/standby-data.ts";
-import { writeSmallFile } from "../../workers/store/member-files.ts";
-import { serve } from "../api/serving.ts";
+import { isCoordinatorFile, assertNoStoppedCoordinator } from "#cli/standby/host.ts";
+import { throwIfOtherMemberRuns } from "#cli/standby/other-member.ts";
+import { checkTakeover, describeRisk, offerToConfirmDead } from "#cli/standby/takeover.ts";
+import { standbyOptions } from "#cli/system/unit.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { prepareStandbyData } from "#coordinator/pair/hosts/standby-data.ts";
+import { writeSmallFile } from "#workers/store/member-files.ts";
+import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 
 async function clusterOf(count: number) {

@@ -4,8 +4,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import type { Swarm } from "../../src/swarm-import/swarm.ts";
-import { inStack, objectOf, swarmNode, swarmOf, swarmService, swarmTask } from "../swarm-import/example.ts";
+import type { Swarm } from "#swarm-import/swarm.ts";
+import { inStack, objectOf, swarmNode, swarmOf, swarmService, swarmTask } from "#test/swarm-import/example.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const cleanups: (() => unknown)[] = [];

@@ -1,9 +1,9 @@
 // Tests how resource usage is reported: by davit top, with and without a terminal, and in the Prometheus metrics.
 
 import { expect, test } from "vitest";
-import { EXIT } from "../../src/cli/exit-codes.ts";
-import { deploy, serve, type Serving, until } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { EXIT } from "#cli/exit-codes.ts";
+import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, renderScreen } from "./harness.ts";
 
 async function shop(): Promise<Serving> {

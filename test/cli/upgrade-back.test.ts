@@ -8,8 +8,8 @@ import {
   type CoordinatorInstallation,
   downgradeCoordinator,
   inspectCoordinator,
-} from "../../src/cli/upgrade/coordinator-host.ts";
-import { KilledHost } from "../fakes/killed-host.ts";
+} from "#cli/upgrade/coordinator-host.ts";
+import { KilledHost } from "#test/fakes/killed-host.ts";
 
 /** A fake davit that records the schema that it is asked to migrate to. It fails if the file `full` exists. */
 const NEW = `#!/bin/sh

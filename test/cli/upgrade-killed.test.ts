@@ -5,10 +5,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { World } from "../../src/core/model/world.ts";
-import type { ExecOptions, ExecResult } from "../../src/ports/host-shell.ts";
-import { serve, type Serving } from "../api/serving.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { World } from "#core/model/world.ts";
+import type { ExecOptions, ExecResult } from "#ports/host-shell.ts";
+import { serve, type Serving } from "#test/api/serving.ts";
 import { CoordinatorMachine, hash, NEW_BINARY } from "./coordinator-machine.ts";
 import { Harness } from "./harness.ts";
 

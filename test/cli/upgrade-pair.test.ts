@@ -6,10 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import packageJson from "../../package.json" with { type: "json" };
-import { DavitError } from "../../src/core/model/errors.ts";
-import { recordForSolePrimary } from "../../src/core/pair/pair-record.ts";
-import type { HostCommands } from "../../src/ports/host-shell.ts";
-import { serve } from "../api/serving.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { recordForSolePrimary } from "#core/pair/pair-record.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { serve } from "#test/api/serving.ts";
 import { CoordinatorMachine, hash, NEW_BINARY } from "./coordinator-machine.ts";
 import { Harness } from "./harness.ts";
 

@@ -1,9 +1,9 @@
 // Builds API views for rendering tests, with default values that a test can override.
 
-import type { NodeView } from "../../src/contract/nodes.ts";
-import type { ProgressView } from "../../src/contract/system.ts";
-import type { TaskView } from "../../src/contract/tasks.ts";
-import { asId } from "../../src/core/model/ids.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { asId } from "#core/model/ids.ts";
 
 /** One minute after all timestamps in these views. */
 export const NOW_MS = Date.parse("2026-01-01T00:01:00Z");

@@ -2,14 +2,14 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
-import { completeTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { tarOf } from "../tar-archive.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { tarOf } from "#test/tar-archive.ts";
 import { Harness } from "./harness.ts";
-import { allLists, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { join, serveShop } from "./one-node-shop.ts";
 
 test("volume data can be imported from plain or gzipped standard input, exported to standard output, and moved to another node", async () => {

@@ -1,16 +1,16 @@
 // Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { BackupSpec, StackSpec, VolumeSpec } from "../../src/core/model/service-spec.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { commandContext } from "../fakes/command-context.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { BackupSpec, StackSpec, VolumeSpec } from "#core/model/service-spec.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
-import { recordBackup, recordRunFailure, recordWaitReason } from "../../src/core/commands/volumes/backup-results.ts";
+import { recordBackup, recordRunFailure, recordWaitReason } from "#core/commands/volumes/backup-results.ts";
 
 async function shop(): Promise<Serving> {
   const serving = await serve();

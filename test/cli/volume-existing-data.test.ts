@@ -2,14 +2,14 @@
 // never deletes such data.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { removeExpiredPreview, withLifetime } from "../../src/core/commands/stacks/previews.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { confinedTo } from "../api/confined/set-up.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { confinedTo } from "#test/api/confined/set-up.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { join, serveShop } from "./one-node-shop.ts";
 

@@ -1,12 +1,12 @@
 // Tests what commands say and do while a volume is on hold.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import { deploy } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { deploy } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop } from "./served-shop.ts";
-import { pinFrom } from "../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 test("when new volumes are waiting for a host that a restored coordinator does not know, `node confirm-dead` ends their wait", async () => {
   const { backend, client } = await serveShop();

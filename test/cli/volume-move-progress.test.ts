@@ -1,13 +1,13 @@
 // Tests how `volume move` and `node drain --move-volumes` start a move, wait for it and report its failure.
 
 import { expect, test, vi } from "vitest";
-import { createOneOff, removeOneOffs } from "../../src/core/commands/one-off.ts";
-import { beginCutover, completeTransfer, cancelTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { confinedTo } from "../api/confined/set-up.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { createOneOff, removeOneOffs } from "#core/commands/one-off.ts";
+import { beginCutover, completeTransfer, cancelTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { confinedTo } from "#test/api/confined/set-up.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { join, serveMove, serveShop } from "./one-node-shop.ts";
 

@@ -1,16 +1,16 @@
 // Tests moves to a node that has an old copy or is lost.
 
 import { expect, test } from "vitest";
-import { progressView } from "../../src/api/progress.ts";
-import { nextTransferAction } from "../../src/core/commands/volumes/transfer-stages.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { deploy } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { progressView } from "#api/progress.ts";
+import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { deploy } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop } from "./served-shop.ts";
-import { pinFrom } from "../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 test("moving a volume to a node that has outdated data of it reports that this data is kept, even with --delete-previous if there is enough space", async () => {
   const { client } = await serveShop();

@@ -1,14 +1,14 @@
 // Tests what `node drain` and `node rm` say about the data on a node, and when they refuse to delete it.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import { nextLineage } from "../../src/core/model/data-history.ts";
-import { recoveryAdvice } from "../../src/core/volumes/data-advice.ts";
-import { deploy } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { nextLineage } from "#core/model/data-history.ts";
+import { recoveryAdvice } from "#core/volumes/data-advice.ts";
+import { deploy } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 import { N1, N2, serveShop } from "./served-shop.ts";
-import { pinFrom } from "../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 test("`node drain` and `node rm` list the volumes whose second copy is on the node", async () => {
   const { backend, client, id } = await serveShop();

@@ -1,11 +1,11 @@
 // Tests how the CLI shows a volume's second copy, and leads the user from there to `volume promote`.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { asId } from "#core/model/ids.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
-import { listsOf, pinFrom } from "../fakes/pins.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { join, serveShop } from "./one-node-shop.ts";
 
 test("`volume ls` shows a volume replica's age, and after the primary node is lost, `volume promote` switches to the replica on confirmation", async () => {

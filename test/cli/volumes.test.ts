@@ -1,11 +1,11 @@
 // Tests the commands that list and inspect volumes, and that delete them or their outdated data.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { asId } from "#core/model/ids.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";
-import { allLists, listsOf, pinFrom } from "../fakes/pins.ts";
+import { allLists, listsOf, pinFrom } from "#test/fakes/pins.ts";
 import { join, serveMove, serveShop } from "./one-node-shop.ts";
 
 test("`volume inspect` shows a volume's nodes and the services that mount it, and fails for an unknown volume", async () => {

@@ -1,13 +1,13 @@
 // Tests commands that wait for a change, and how the wait ends: by convergence, a timeout, Ctrl-C or a lost connection.
 
 import { describe, expect, test } from "vitest";
-import { createClient, listIfSupported } from "../../src/client/client.ts";
-import type { CallRoute, DavitClient } from "../../src/client/types.ts";
-import { recordDataDeleted } from "../../src/core/commands/volumes/volume-deletions.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { UNTIL_DONE } from "../fakes/world-model.ts";
-import { deploy, serve, type Serving, until } from "../api/serving.ts";
+import { createClient, listIfSupported } from "#client/client.ts";
+import type { CallRoute, DavitClient } from "#client/types.ts";
+import { recordDataDeleted } from "#core/commands/volumes/volume-deletions.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { UNTIL_DONE } from "#test/fakes/world-model.ts";
+import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions, renderScreen } from "./harness.ts";
 import { progressView, taskView } from "./views.ts";
 

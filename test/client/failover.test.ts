@@ -6,12 +6,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import { createFailoverTransport } from "../../src/client/failover.ts";
-import { type ClientTarget, createTransport } from "../../src/client/transport.ts";
-import { serve } from "../api/serving.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { RateLimitError } from "../../src/ports/rate-limit.ts";
+import { createClient } from "#client/client.ts";
+import { createFailoverTransport } from "#client/failover.ts";
+import { type ClientTarget, createTransport } from "#client/transport.ts";
+import { serve } from "#test/api/serving.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { RateLimitError } from "#ports/rate-limit.ts";
 
 type Reply = "ok" | "cut" | "silent" | "no_primary" | "refusal";
 type Member = { readonly target: ClientTarget; readonly requests: string[] };

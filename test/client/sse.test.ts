@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { EventParser, type ServerEvent } from "../../src/client/sse.ts";
+import { EventParser, type ServerEvent } from "#client/sse.ts";
 
 const TEXT = ': open\n\nid: 7\nevent: event\ndata: {"a":"line\\n\\nbreak"}\n\n: alive\n\nevent: end\ndata: {}\n\n';
 

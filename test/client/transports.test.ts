@@ -4,11 +4,11 @@
 import { connect } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import type { EventView } from "../../src/contract/system.ts";
-import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
-import { collect, deploy, serve, until } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { createClient } from "#client/client.ts";
+import type { EventView } from "#contract/system.ts";
+import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
+import { collect, deploy, serve, until } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);
 

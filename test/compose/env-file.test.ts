@@ -2,8 +2,8 @@
 
 import { array, assert as check, constantFrom, property, string as anyString } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { textOfFile } from "../../src/compose/tree/disk.ts";
-import { parseEnvFile, parseRawEnvFile } from "../../src/compose/tree/env-file.ts";
+import { textOfFile } from "#compose/tree/disk.ts";
+import { parseEnvFile, parseRawEnvFile } from "#compose/tree/env-file.ts";
 import { load, problems, warnings, web } from "./harness.ts";
 
 const SHELL = { TAG: "from-shell" };

@@ -1,15 +1,15 @@
 // Loads Compose texts from an in-memory project directory. Used by all Compose tests.
 
-import type { FunctionProject } from "../../src/compose/x-davit/function-files.ts";
+import type { FunctionProject } from "#compose/x-davit/function-files.ts";
 import { createHash } from "node:crypto";
 import { posix } from "node:path";
-import { type LoadResult, loadStack } from "../../src/compose/load.ts";
-import type { FileContent, FolderContents } from "../../src/compose/tree/disk.ts";
-import { renderProblem } from "../../src/compose/tree/node.ts";
-import { MAX_FILE_BYTES } from "../../src/compose/tree/parse.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { LocalPathsView } from "../../src/contract/volumes.ts";
+import { type LoadResult, loadStack } from "#compose/load.ts";
+import type { FileContent, FolderContents } from "#compose/tree/disk.ts";
+import { renderProblem } from "#compose/tree/node.ts";
+import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { LocalPathsView } from "#contract/volumes.ts";
 
 export type Options = {
   readonly environment?: Record<string, string>;

@@ -4,10 +4,10 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import type { LoadResult } from "../../src/compose/load.ts";
-import { KEYS } from "../../src/compose/keys/table.ts";
-import type { ComposeNode } from "../../src/compose/tree/node.ts";
-import { parseFile } from "../../src/compose/tree/parse.ts";
+import type { LoadResult } from "#compose/load.ts";
+import { KEYS } from "#compose/keys/table.ts";
+import type { ComposeNode } from "#compose/tree/node.ts";
+import { parseFile } from "#compose/tree/parse.ts";
 import { differenceOf } from "./golden.ts";
 import { load, problems, warnings, web } from "./harness.ts";
 

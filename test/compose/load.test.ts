@@ -4,11 +4,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { assert as check, property, string as anyString } from "fast-check";
-import { KEYS } from "../../src/compose/keys/table.ts";
-import { parseBytes, parseDuration, splitWords } from "../../src/compose/spec/values.ts";
-import { interpolateText } from "../../src/compose/tree/interpolate.ts";
-import { renderProblem } from "../../src/compose/tree/node.ts";
-import { parseFile } from "../../src/compose/tree/parse.ts";
+import { KEYS } from "#compose/keys/table.ts";
+import { parseBytes, parseDuration, splitWords } from "#compose/spec/values.ts";
+import { interpolateText } from "#compose/tree/interpolate.ts";
+import { renderProblem } from "#compose/tree/node.ts";
+import { parseFile } from "#compose/tree/parse.ts";
 import { load, problems, services, web } from "./harness.ts";
 
 test("a Compose file with CR-only line endings loads normally", () => {

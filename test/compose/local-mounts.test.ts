@@ -1,11 +1,11 @@
 // Tests how davit converts mounts whose source is on the machine that runs the command, not on the nodes.
 
 import { describe, expect, test } from "vitest";
-import { decodeFolder, type FolderEntry } from "../../src/core/model/folder-contents.ts";
-import type { Mount } from "../../src/core/model/mounts.ts";
-import type { VolumeSpec } from "../../src/core/model/service-spec.ts";
+import { decodeFolder, type FolderEntry } from "#core/model/folder-contents.ts";
+import type { Mount } from "#core/model/mounts.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
 import { load, type Options, problems, services, warnings, web } from "./harness.ts";
-import { renderWarnings } from "../../src/compose/diagnostics.ts";
+import { renderWarnings } from "#compose/diagnostics.ts";
 
 function mounts(volumes: string, options: Options = {}): readonly Mount[] {
   return web(`volumes: ${volumes}`, options).template.container.mounts;

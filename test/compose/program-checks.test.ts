@@ -1,9 +1,9 @@
 // Tests what a deployment finds in a program's files: commands that cannot run, links, and a binary's architecture.
 
 import { expect, test } from "vitest";
-import { checkCommand, linkProblem } from "../../src/compose/x-davit/program-checks.ts";
-import type { LocalEntry } from "../../src/core/model/stored-folder.ts";
-import { template } from "../fakes/world-model.ts";
+import { checkCommand, linkProblem } from "#compose/x-davit/program-checks.ts";
+import type { LocalEntry } from "#core/model/stored-folder.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { load, problems, services, warnings } from "./harness.ts";
 
 const { container } = template({ image: "davit:program" });

@@ -5,10 +5,10 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { array, assert as check, constantFrom, property, record, string as anyString, uniqueArray } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { renderCompose, renderComposeWithOrigins } from "../../src/compose/render.ts";
-import { interpolateText } from "../../src/compose/tree/interpolate.ts";
-import { deepEqual } from "../../src/core/model/canonical.ts";
-import { specHashes } from "../../src/core/model/spec-hash.ts";
+import { renderCompose, renderComposeWithOrigins } from "#compose/render.ts";
+import { interpolateText } from "#compose/tree/interpolate.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { specHashes } from "#core/model/spec-hash.ts";
 import { load, problems, services, sha256 } from "./harness.ts";
 
 const FIXTURES = join(import.meta.dirname, "fixtures", "keys");

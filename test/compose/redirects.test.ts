@@ -1,9 +1,9 @@
 // Tests how `redirect_from` becomes routes of its own.
 
 import { expect, test } from "vitest";
-import { findIngressConflicts } from "../../src/core/commands/checks/check-ingress.ts";
-import { serviceWarnings } from "../../src/core/commands/stacks/deploy-warnings.ts";
-import { serve } from "../api/serving.ts";
+import { findIngressConflicts } from "#core/commands/checks/check-ingress.ts";
+import { serviceWarnings } from "#core/commands/stacks/deploy-warnings.ts";
+import { serve } from "#test/api/serving.ts";
 import { load, problems, web } from "./harness.ts";
 
 const withRoute = (keys: string): string => `x-davit: { ingress: [{ port: 80, ${keys} }] }`;

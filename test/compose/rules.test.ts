@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { expect, test } from "vitest";
-import { parseRawEnvFile } from "../../src/compose/tree/env-file.ts";
+import { parseRawEnvFile } from "#compose/tree/env-file.ts";
 import { differenceOf } from "./golden.ts";
 import { load, problems, warnings, web } from "./harness.ts";
 

@@ -2,9 +2,9 @@
 // a message or in the stack specification.
 
 import { describe, expect, test } from "vitest";
-import { MAX_SECRET_BYTES } from "../../src/contract/constants.ts";
-import { renderCompose } from "../../src/compose/render.ts";
-import { detectDecrypter } from "../../src/compose/spec/secrets.ts";
+import { MAX_SECRET_BYTES } from "#contract/constants.ts";
+import { renderCompose } from "#compose/render.ts";
+import { detectDecrypter } from "#compose/spec/secrets.ts";
 import { load, type Options, problems } from "./harness.ts";
 
 const USES = "services: {web: {image: nginx, secrets: [db]}}\n";

@@ -1,9 +1,9 @@
 // Tests that a node can read only the configs of its own tasks.
 
 import { expect, test } from "vitest";
-import { configContentForTasks } from "../../src/coordinator/documents/assignment-documents.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { configContentForTasks } from "#coordinator/documents/assignment-documents.ts";
+import { asId } from "#core/model/ids.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 test("a node can read only the configs that its tasks mount and those that initialise their volumes", () => {
   const model = new WorldModel();

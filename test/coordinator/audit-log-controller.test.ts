@@ -1,11 +1,11 @@
 // Tests that refused requests are aggregated in the audit trail, so that any number of them causes only a few writes.
 
 import { describe, expect, test } from "vitest";
-import { AuditLogController, FLUSH_INTERVAL_MS } from "../../src/coordinator/audit-log-controller.ts";
-import { DiskFullError } from "../../src/core/model/errors.ts";
-import type { DeniedRequest } from "../../src/core/model/denied-requests.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { AuditLogController, FLUSH_INTERVAL_MS } from "#coordinator/audit-log-controller.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import type { DeniedRequest } from "#core/model/denied-requests.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 function startLog(clock: FakeClock): {
   log: AuditLogController;

@@ -2,14 +2,14 @@
 // disk.
 
 import { describe, expect, test } from "vitest";
-import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
-import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { Change } from "../../src/core/model/records.ts";
-import { emptyState } from "../../src/core/model/world.ts";
-import type { Commit, CommitResult, Store } from "../../src/ports/store.ts";
-import { FakeClock, settle } from "../fakes/fake-clock.ts";
-import { WorldModel } from "../fakes/world-model.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { DavitError, DiskFullError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Change } from "#core/model/records.ts";
+import { emptyState } from "#core/model/world.ts";
+import type { Commit, CommitResult, Store } from "#ports/store.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 /** A store whose commits stay pending until the test resolves or rejects them. */
 class GatedStore implements Pick<Store, "commit"> {

@@ -1,12 +1,12 @@
 // Tests the life cycle, the error handling and the retries that all controllers share.
 
 import { expect, test } from "vitest";
-import { Controller, type ControllerOptions, type NextRunMs } from "../../src/coordinator/controllers/controller.ts";
-import { ControllerRunner } from "../../src/coordinator/controllers/runner.ts";
-import type { WorkQueue } from "../../src/coordinator/controllers/work-queue.ts";
-import { controllerContext, type TestContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { silentLog } from "../fakes/silent-log.ts";
+import { Controller, type ControllerOptions, type NextRunMs } from "#coordinator/controllers/controller.ts";
+import { ControllerRunner } from "#coordinator/controllers/runner.ts";
+import type { WorkQueue } from "#coordinator/controllers/work-queue.ts";
+import { controllerContext, type TestContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 
 class Example extends Controller {
   readonly #run: (jobs: WorkQueue) => NextRunMs;

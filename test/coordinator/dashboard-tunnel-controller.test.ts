@@ -2,12 +2,12 @@
 
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { DashboardTunnelController } from "../../src/coordinator/dashboard/tunnel-controller.ts";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { WorldModel } from "../fakes/world-model.ts";
+import { DashboardTunnelController } from "#coordinator/dashboard/tunnel-controller.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 test("the coordinator keeps a dashboard tunnel to each connected node only while the dashboard is enabled and has a certificate", async () => {
   const [clock, model] = [new FakeClock(), new WorldModel()];

@@ -3,15 +3,15 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import { CommitQueue, type CommitRequest } from "../../src/coordinator/commit-queue.ts";
-import { REVOCATION_RESERVE_BYTES } from "../../src/core/facts/reserve-use.ts";
-import { DiskFullError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { Change, Task, UserToken } from "../../src/core/model/records.ts";
-import { emptyState } from "../../src/core/model/world.ts";
-import { DiskReserve } from "../../src/disk/reserve.ts";
-import type { Store } from "../../src/ports/store.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { CommitQueue, type CommitRequest } from "#coordinator/commit-queue.ts";
+import { REVOCATION_RESERVE_BYTES } from "#core/facts/reserve-use.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Change, Task, UserToken } from "#core/model/records.ts";
+import { emptyState } from "#core/model/world.ts";
+import { DiskReserve } from "#disk/reserve.ts";
+import type { Store } from "#ports/store.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const TOKEN: UserToken = {
   id: asId<"token">("t"),

@@ -1,7 +1,7 @@
 // Tests the warning of `davit up` on a machine where a coordinator is installed as a service.
 
 import { expect, test } from "vitest";
-import { installedCoordinatorWarning } from "../../src/coordinator/installed.ts";
+import { installedCoordinatorWarning } from "#coordinator/installed.ts";
 
 test.each([
   ["/root/.local/share/davit", true, true],

@@ -6,11 +6,11 @@ import {
   KEY_LIFETIME_MS,
   planKeyRotation,
   rotateKeys,
-} from "../../src/coordinator/keys/key-rotation-controller.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { IssuerKey } from "../../src/core/model/records.ts";
-import { applyChanges, emptyState, type MutableState } from "../../src/core/model/world.ts";
-import { withSites } from "../fakes/sites.ts";
+} from "#coordinator/keys/key-rotation-controller.ts";
+import { asId } from "#core/model/ids.ts";
+import type { IssuerKey } from "#core/model/records.ts";
+import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
+import { withSites } from "#test/fakes/sites.ts";
 
 function key(id: string, createdAtMs: number): IssuerKey {
   return { id, publicJwk: "{}", encryptedPrivateJwk: "", createdAtMs };

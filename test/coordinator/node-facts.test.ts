@@ -2,14 +2,14 @@
 // are no longer reported.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import type { State } from "../../src/core/model/world.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
-import type { CommitQueue, CommitRequest } from "../../src/coordinator/commit-queue.ts";
-import { ReportBatcher } from "../../src/coordinator/sessions/report-batcher.ts";
-import { silentLog } from "../fakes/silent-log.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { WorldModel } from "../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { State } from "#core/model/world.ts";
+import { applyChanges } from "#core/model/world.ts";
+import type { CommitQueue, CommitRequest } from "#coordinator/commit-queue.ts";
+import { ReportBatcher } from "#coordinator/sessions/report-batcher.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 test("a node's network error and protocol version are cleared when its agent stops reporting them", async () => {
   const world = new WorldModel();

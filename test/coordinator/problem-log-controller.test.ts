@@ -1,17 +1,17 @@
 // Tests the events that record the start and end of problems.
 
 import { expect, test } from "vitest";
-import type { ClusterProblem } from "../../src/contract/status.ts";
-import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
-import { ProblemLogController } from "../../src/coordinator/problem-log-controller.ts";
-import { DiskFullError } from "../../src/core/model/errors.ts";
-import type { DavitEvent } from "../../src/core/model/records.ts";
-import { emptyState } from "../../src/core/model/world.ts";
-import { createProblem } from "../../src/core/problems/problem.ts";
-import type { Commit, Store } from "../../src/ports/store.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { WorldModel } from "../fakes/world-model.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { ProblemLogController } from "#coordinator/problem-log-controller.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import type { DavitEvent } from "#core/model/records.ts";
+import { emptyState } from "#core/model/world.ts";
+import { createProblem } from "#core/problems/problem.ts";
+import type { Commit, Store } from "#ports/store.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 const NODE = { kind: "node", id: "1", name: "n1" } as const;
 const TEXTS = { severity: "error", remedy: "" } as const;

@@ -1,14 +1,14 @@
 // Tests incremental updates of the routes: they equal a full rebuild, and unchanged sections are reused.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import type { Change } from "../../src/core/model/records.ts";
-import { applyChanges, copyState } from "../../src/core/model/world.ts";
-import { RoutesBuilder } from "../../src/coordinator/documents/routes-documents.ts";
-import { createHasher } from "../../src/system/hasher.ts";
-import { diffStates } from "../fakes/difference.ts";
-import { networkOf } from "../fakes/stacks.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Change } from "#core/model/records.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
+import { createHasher } from "#system/hasher.ts";
+import { diffStates } from "#test/fakes/difference.ts";
+import { networkOf } from "#test/fakes/stacks.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const hasher = createHasher();
 

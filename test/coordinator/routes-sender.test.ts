@@ -1,10 +1,10 @@
 // Tests which routes a node is sent, depending on the version that its agent reports.
 
 import { expect, test } from "vitest";
-import type { Routes } from "../../src/core/model/routes.ts";
-import { RoutesSender } from "../../src/coordinator/documents/routes-sender.ts";
-import { RoutesUpdateCache } from "../../src/coordinator/documents/routes-updates.ts";
-import type { RoutesFrame } from "../../src/core/protocol/frames.ts";
+import type { Routes } from "#core/model/routes.ts";
+import { RoutesSender } from "#coordinator/documents/routes-sender.ts";
+import { RoutesUpdateCache } from "#coordinator/documents/routes-updates.ts";
+import type { RoutesFrame } from "#core/protocol/frames.ts";
 
 function network(name: string): Routes["sections"] {
   return { [`network/${name}`]: { hash: name, content: { kind: "network", name, internal: false } } };

@@ -8,15 +8,15 @@ import {
   type RoutesEncoding,
   type RoutesUpdate,
   RoutesUpdateCache,
-} from "../../src/coordinator/documents/routes-updates.ts";
-import { asId, batchIdSourceFrom, idSourceFrom } from "../../src/core/model/ids.ts";
-import type { Endpoint, MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
-import { encodeFrame, FrameDecoder } from "../../src/core/protocol/codec.ts";
-import { ROUTES_PART_BYTES, type RoutesFrame } from "../../src/core/protocol/frames.ts";
-import { createHasher } from "../../src/system/hasher.ts";
-import { joinRoutesParts } from "../../workers/agent/state/routes-parts.ts";
-import { RoutesStore } from "../../workers/agent/state/routes-store.ts";
-import { MemoryDisk } from "../fakes/memory-disk.ts";
+} from "#coordinator/documents/routes-updates.ts";
+import { asId, batchIdSourceFrom, idSourceFrom } from "#core/model/ids.ts";
+import type { Endpoint, MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/routes.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import { ROUTES_PART_BYTES, type RoutesFrame } from "#core/protocol/frames.ts";
+import { createHasher } from "#system/hasher.ts";
+import { joinRoutesParts } from "#workers/agent/state/routes-parts.ts";
+import { RoutesStore } from "#workers/agent/state/routes-store.ts";
+import { MemoryDisk } from "#test/fakes/memory-disk.ts";
 
 type Sections = Routes["sections"];
 

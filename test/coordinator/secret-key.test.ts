@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { checkDataDir, finalizeSecretKey, loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
+import { checkDataDir, finalizeSecretKey, loadSecretKey } from "#coordinator/keys/secret-key.ts";
 
 /** Returns a fake random source that produces a different key on each call. */
 function randomOf(): Parameters<typeof loadSecretKey>[1] {

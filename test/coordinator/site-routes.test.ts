@@ -1,12 +1,12 @@
 // Tests which part of the routes an edge site gets.
 
 import { expect, test } from "vitest";
-import { RoutesBuilder } from "../../src/coordinator/documents/routes-documents.ts";
-import type { Constraint } from "../../src/core/model/service-spec.ts";
-import { copyState } from "../../src/core/model/world.ts";
-import { createHasher } from "../../src/system/hasher.ts";
-import { diffStates } from "../fakes/difference.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
+import type { Constraint } from "#core/model/service-spec.ts";
+import { copyState } from "#core/model/world.ts";
+import { createHasher } from "#system/hasher.ts";
+import { diffStates } from "#test/fakes/difference.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 /** The till runs in the shop and shares a network with the API. The blog has nothing to do with either. */
 function cluster() {

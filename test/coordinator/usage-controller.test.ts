@@ -7,18 +7,18 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import type { UsageView } from "../../src/contract/usage.ts";
-import { type HistoryFile, createHistoryFile } from "../../src/coordinator/usage/history-file.ts";
-import { historyView, METRIC_LENGTH } from "../../src/core/usage/history.ts";
-import { UsageController } from "../../src/coordinator/usage/usage-controller.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { TaskCounters, UsageReading } from "../../src/core/model/usage-counters.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { historyInMemory, steadyReading } from "../fakes/model-usage.ts";
-import { silentLog } from "../fakes/silent-log.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import type { UsageView } from "#contract/usage.ts";
+import { type HistoryFile, createHistoryFile } from "#coordinator/usage/history-file.ts";
+import { historyView, METRIC_LENGTH } from "#core/usage/history.ts";
+import { UsageController } from "#coordinator/usage/usage-controller.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { TaskCounters, UsageReading } from "#core/model/usage-counters.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { historyInMemory, steadyReading } from "#test/fakes/model-usage.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 /** A cluster of two nodes, each with one task of "web". */
 class MeteredCluster {

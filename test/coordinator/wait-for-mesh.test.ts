@@ -1,9 +1,9 @@
 // Tests how a join waits until the new node reaches the other nodes.
 
 import { expect, test } from "vitest";
-import { type MeshWaitInput, waitForMesh } from "../../src/coordinator/nodes/wait-for-mesh.ts";
-import type { Node } from "../../src/core/model/records.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { type MeshWaitInput, waitForMesh } from "#coordinator/nodes/wait-for-mesh.ts";
+import type { Node } from "#core/model/records.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const nodeNamed = (name: string): Node => ({ id: name, name }) as Node;
 

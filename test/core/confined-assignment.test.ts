@@ -1,11 +1,11 @@
 // Tests that a node learns which tasks belong to the stack of a confined token.
 
 import { expect, test } from "vitest";
-import { taskAssignment } from "../../src/core/assignments/assignments.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { UserToken } from "../../src/core/model/records.ts";
-import { buildServiceSection } from "../../src/core/routes/service-routes.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId } from "#core/model/ids.ts";
+import type { UserToken } from "#core/model/records.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 test.each([
   [{ stack: "shop*", confined: true }, true],

@@ -2,8 +2,8 @@
 // the ordinary cases.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { type DataWait, type DataWaitInput, dataWaitOf } from "../../src/core/volumes/data-wait.ts";
+import { asId } from "#core/model/ids.ts";
+import { type DataWait, type DataWaitInput, dataWaitOf } from "#core/volumes/data-wait.ts";
 
 const peer = { nodeId: asId<"node">("n2".padEnd(25, "0")), name: "n2" };
 const edge = { nodeId: asId<"node">("pi".padEnd(25, "0")), name: "pi", site: "shop" };

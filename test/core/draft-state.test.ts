@@ -2,9 +2,9 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { DraftState } from "../../src/core/model/draft-state.ts";
-import type { Change } from "../../src/core/model/records.ts";
-import { applyChanges, copyState, emptyState } from "../../src/core/model/world.ts";
+import { DraftState } from "#core/model/draft-state.ts";
+import type { Change } from "#core/model/records.ts";
+import { applyChanges, copyState, emptyState } from "#core/model/world.ts";
 
 const anyChanges = fc.array(
   fc

@@ -1,8 +1,8 @@
 // Tests how restic's error output becomes one line, and how its snapshots are read.
 
 import { expect, test } from "vitest";
-import { describeResticFailure, parseSnapshots } from "../../src/core/protocol/restic-output.ts";
-import { runCaptured } from "../../workers/agent/volumes/backup/backup-host.ts";
+import { describeResticFailure, parseSnapshots } from "#core/protocol/restic-output.ts";
+import { runCaptured } from "#workers/agent/volumes/backup/backup-host.ts";
 
 test("a missing file of the repository is named, although many errors about restored files follow", async () => {
   const damage = "Load(<data/6e15aa>, 60, 0) returned error, retrying after 552ms: file does not exist";

@@ -1,12 +1,12 @@
 // Tests when the 5xx answers of a route are a problem, and when its remedy is a rollback.
 
 import { expect, test } from "vitest";
-import { currentVersion } from "../../src/core/facts/current-version.ts";
-import type { Service } from "../../src/core/model/records.ts";
-import type { UsageReading } from "../../src/core/model/usage-counters.ts";
-import { routeErrorProblems } from "../../src/core/problems/route-errors.ts";
-import { type ErrorsByRoute, trackRouteErrors } from "../../src/core/usage/route-errors.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import type { Service } from "#core/model/records.ts";
+import type { UsageReading } from "#core/model/usage-counters.ts";
+import { routeErrorProblems } from "#core/problems/route-errors.ts";
+import { type ErrorsByRoute, trackRouteErrors } from "#core/usage/route-errors.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 /** `event` happens in the middle of the minute. */
 type Minute = readonly [requests: number, errors: number, event?: (model: WorldModel, atMs: number) => void];

@@ -2,13 +2,13 @@
 // not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
-import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "../../src/core/commands/idle-scaling.ts";
-import { scaleService } from "../../src/core/commands/services.ts";
-import { asId, type ServiceId } from "../../src/core/model/ids.ts";
-import type { Service } from "../../src/core/model/records.ts";
-import { desiredReplicas } from "../../src/core/model/scale.ts";
-import { applyChanges, emptyState, type MutableState, type World } from "../../src/core/model/world.ts";
-import { template } from "../fakes/world-model.ts";
+import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "#core/commands/idle-scaling.ts";
+import { scaleService } from "#core/commands/services.ts";
+import { asId, type ServiceId } from "#core/model/ids.ts";
+import type { Service } from "#core/model/records.ts";
+import { desiredReplicas } from "#core/model/scale.ts";
+import { applyChanges, emptyState, type MutableState, type World } from "#core/model/world.ts";
+import { template } from "#test/fakes/world-model.ts";
 
 const ID = asId<"service">("s1");
 

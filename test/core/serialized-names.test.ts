@@ -1,13 +1,13 @@
 // Tests that names which the code has changed keep their released form in the database and on the wire.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import type { RecordKind } from "../../src/core/model/records.ts";
-import { createNameTranslator } from "../../src/core/model/serialized-names.ts";
-import { encodeFrame, FrameDecoder } from "../../src/core/protocol/codec.ts";
-import type { Frame } from "../../src/core/protocol/frames.ts";
-import { STATE_REPORT_NAMES } from "../../src/core/protocol/wire-names.ts";
-import { parseRecord, serializeRecord } from "../../workers/store/stored-names.ts";
+import { asId } from "#core/model/ids.ts";
+import type { RecordKind } from "#core/model/records.ts";
+import { createNameTranslator } from "#core/model/serialized-names.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import type { Frame } from "#core/protocol/frames.ts";
+import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";
+import { parseRecord, serializeRecord } from "#workers/store/stored-names.ts";
 
 test("translating field names for serialization also renames fields in nested objects and list items, and preserves unknown fields and field order", () => {
   type Order = { total: number; items?: { price: number }[]; buyer?: { name: string } | null };

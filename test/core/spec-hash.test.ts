@@ -1,8 +1,8 @@
 // Tests that the hashes of a service's specification are computed once.
 
 import { expect, test } from "vitest";
-import { specHashes } from "../../src/core/model/spec-hash.ts";
-import { serviceOf } from "../fakes/stacks.ts";
+import { specHashes } from "#core/model/spec-hash.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
 
 test("a specification is hashed only once with each hash function", () => {
   const spec = serviceOf("shop", "web", { replicas: 1 });

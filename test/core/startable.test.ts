@@ -1,12 +1,12 @@
 // Tests that a deployment refuses values with which no container can start, unless the service already has them.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import type { ContainerSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
-import { commandContext } from "../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { WorldModel } from "../fakes/world-model.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import type { ContainerSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 const SECRET = { kind: "secret", secret: "shop_key", target: "/key", mode: 0o400 } as const;
 

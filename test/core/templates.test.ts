@@ -1,10 +1,10 @@
 // Tests how Swarm's template placeholders are expanded in the task assignment that a node receives.
 
 import { describe, expect, test } from "vitest";
-import { taskAssignment } from "../../src/core/assignments/assignments.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import { template, WorldModel } from "../fakes/world-model.ts";
-import { fillTemplate } from "../../src/core/assignments/templates.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { asId } from "#core/model/ids.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
+import { fillTemplate } from "#core/assignments/templates.ts";
 
 const VALUES = {
   serviceId: "s",

@@ -3,11 +3,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { serviceWarnings } from "../../src/core/commands/stacks/deploy-warnings.ts";
-import { ingressLineOf } from "../../src/core/facts/traefik-routes.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { web } from "../compose/harness.ts";
-import { WorldModel } from "../fakes/world-model.ts";
+import { serviceWarnings } from "#core/commands/stacks/deploy-warnings.ts";
+import { ingressLineOf } from "#core/facts/traefik-routes.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { web } from "#test/compose/harness.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 test("routers for HTTP and HTTPS become one route, and what has no translation is named", () => {
   const line = ingressLineOf({

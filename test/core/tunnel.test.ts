@@ -4,8 +4,8 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { Duplex, PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { MAX_TUNNEL_CONNECTIONS, Tunnel } from "../../src/core/protocol/tunnel.ts";
-import { socketPair } from "../dashboard/shared-dashboard.ts";
+import { MAX_TUNNEL_CONNECTIONS, Tunnel } from "#core/protocol/tunnel.ts";
+import { socketPair } from "#test/dashboard/shared-dashboard.ts";
 
 /** The destination of each connection sends back what it receives. */
 async function echoTunnel() {

@@ -5,11 +5,11 @@ import { existsSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { deployUpload } from "../../src/dashboard/deploy.ts";
-import type { ComposeUpload } from "../../src/dashboard/protocol.ts";
-import { createUploadLoader } from "../../src/dashboard/upload-loader.ts";
-import { setUp } from "../api/confined/set-up.ts";
-import { refusal, serve } from "../api/serving.ts";
+import { deployUpload } from "#dashboard/deploy.ts";
+import type { ComposeUpload } from "#dashboard/protocol.ts";
+import { createUploadLoader } from "#dashboard/upload-loader.ts";
+import { setUp } from "#test/api/confined/set-up.ts";
+import { refusal, serve } from "#test/api/serving.ts";
 
 const NEW = { confirmed: { index: undefined } };
 

@@ -2,15 +2,15 @@
 // backups, and graph points.
 
 import { expect, test } from "vitest";
-import type { ClusterProblem } from "../../src/contract/status.ts";
-import type { WatchState } from "../../src/contract/watch.ts";
-import { lastOperationResult } from "../../src/dashboard/model/backups.ts";
-import { applyWatchState } from "../../src/dashboard/model/cluster.ts";
-import { routeUrl } from "../../src/dashboard/model/routes.ts";
-import { appendPoint } from "../../src/dashboard/model/series.ts";
-import { stackStatus } from "../../src/dashboard/model/stacks.ts";
-import { deploy, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import type { WatchState } from "#contract/watch.ts";
+import { lastOperationResult } from "#dashboard/model/backups.ts";
+import { applyWatchState } from "#dashboard/model/cluster.ts";
+import { routeUrl } from "#dashboard/model/routes.ts";
+import { appendPoint } from "#dashboard/model/series.ts";
+import { stackStatus } from "#dashboard/model/stacks.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 
 test("the dashboard keeps showing a task's failure reason while the task restarts, until it is healthy", async () => {
   const { client, backend } = await serve();

@@ -2,8 +2,8 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Outbox } from "../../src/dashboard/outbox.ts";
-import { settle } from "../fakes/fake-clock.ts";
+import { Outbox } from "#dashboard/outbox.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
 
 test("the dashboard's send queue delivers each item in order or counts it as skipped, and sends at most one size-limited batch per request", () => {
   const large = "x".repeat(1_500_000);

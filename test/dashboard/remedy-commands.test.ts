@@ -1,8 +1,8 @@
 // Tests which parts of a remedy the dashboard offers for copying.
 
 import { expect, test } from "vitest";
-import { buildCli } from "../../src/cli/app.ts";
-import { splitRemedy } from "../../src/dashboard/model/remedy-commands.ts";
+import { buildCli } from "#cli/app.ts";
+import { splitRemedy } from "#dashboard/model/remedy-commands.ts";
 
 function commandsOf(remedy: string): readonly string[] {
   const parts = splitRemedy(remedy);

@@ -5,10 +5,10 @@ import { mkdtempSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import { upgradeHeaders } from "../../src/client/websocket.ts";
-import { serve } from "../api/serving.ts";
-import { Harness } from "../cli/harness.ts";
+import { createClient } from "#client/client.ts";
+import { upgradeHeaders } from "#client/websocket.ts";
+import { serve } from "#test/api/serving.ts";
+import { Harness } from "#test/cli/harness.ts";
 import { POLL_OPTIONS, runDashboard } from "./serving.ts";
 
 type Login = { readonly answer: Response; readonly origin: string; readonly cookie: string; readonly key: string };

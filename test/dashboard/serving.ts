@@ -1,7 +1,7 @@
 // Runs `davit dashboard` inside the test process for the duration of one test.
 
 import { expect, onTestFinished } from "vitest";
-import { Harness, type HarnessOptions } from "../cli/harness.ts";
+import { Harness, type HarnessOptions } from "#test/cli/harness.ts";
 
 /** The timeout is so long that only a hang exceeds it, even on a busy machine. */
 export const POLL_OPTIONS = { timeout: 30_000 };

@@ -1,12 +1,12 @@
 // Tests that the dashboard shows a service's settings, and the differences between its versions, in Compose's words.
 
 import { expect, test } from "vitest";
-import { KNOWN_KEYS } from "../../src/compose/keys/table.ts";
-import type { ServiceSpec } from "../../src/contract/service-spec.ts";
-import { diffServiceSettings } from "../../src/dashboard/model/differences.ts";
-import { serviceSettings } from "../../src/dashboard/model/service-settings.ts";
-import { load, services } from "../compose/harness.ts";
-import { FULL } from "../kubernetes/full-stack.ts";
+import { KNOWN_KEYS } from "#compose/keys/table.ts";
+import type { ServiceSpec } from "#contract/service-spec.ts";
+import { diffServiceSettings } from "#dashboard/model/differences.ts";
+import { serviceSettings } from "#dashboard/model/service-settings.ts";
+import { load, services } from "#test/compose/harness.ts";
+import { FULL } from "#test/kubernetes/full-stack.ts";
 
 const FILES = { "nginx.conf": "a", "site/index.html": "<p>", password: "x", "hello.ts": "" };
 

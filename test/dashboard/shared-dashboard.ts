@@ -6,12 +6,12 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { dirname } from "node:path";
 import { createServer as createTlsServer } from "node:tls";
 import { onTestFinished } from "vitest";
-import { startDashboardServer } from "../../src/coordinator/dashboard/server.ts";
-import { Tunnel } from "../../src/core/protocol/tunnel.ts";
-import { createHasher } from "../../src/system/hasher.ts";
-import { pemFor } from "../agent/ingress/controller-fixture.ts";
-import type { Serving } from "../api/serving.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { startDashboardServer } from "#coordinator/dashboard/server.ts";
+import { Tunnel } from "#core/protocol/tunnel.ts";
+import { createHasher } from "#system/hasher.ts";
+import { pemFor } from "#test/agent/ingress/controller-fixture.ts";
+import type { Serving } from "#test/api/serving.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 export const DASHBOARD_HOST = "davit.test";
 

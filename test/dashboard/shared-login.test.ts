@@ -3,12 +3,12 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { FREE_ATTEMPTS } from "../../src/auth/login-throttle.ts";
-import { openWebSocket, upgradeHeaders } from "../../src/client/websocket.ts";
-import { MAX_SESSIONS_PER_TOKEN } from "../../src/core/commands/dashboard-logins.ts";
-import { MAX_SUBJECTS } from "../../src/core/model/denied-requests.ts";
-import { deploy, refusal, serve } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { FREE_ATTEMPTS } from "#auth/login-throttle.ts";
+import { openWebSocket, upgradeHeaders } from "#client/websocket.ts";
+import { MAX_SESSIONS_PER_TOKEN } from "#core/commands/dashboard-logins.ts";
+import { MAX_SUBJECTS } from "#core/model/denied-requests.ts";
+import { deploy, refusal, serve } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { DASHBOARD_HOST, shareDashboard } from "./shared-dashboard.ts";
 
 const ORIGIN = `https://${DASHBOARD_HOST}`;

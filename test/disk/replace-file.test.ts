@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, statSync, writeFileS
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { replaceFile, replaceFileSync } from "../../src/disk/replace-file.ts";
+import { replaceFile, replaceFileSync } from "#disk/replace-file.ts";
 
 function oldFile(): string {
   const path = join(mkdtempSync(join(tmpdir(), "davit-replace-")), "file");

@@ -1,7 +1,7 @@
 // Tests that the configs of the docker command belong to their stack like its other objects.
 
 import { expect, test } from "vitest";
-import { confinedTo } from "../api/confined/set-up.ts";
+import { confinedTo } from "#test/api/confined/set-up.ts";
 import { deployStack, DockerClient, serveDocker } from "./serving.ts";
 
 test("removing a stack with davit also removes the configs of docker stack deploy, and no others", async () => {

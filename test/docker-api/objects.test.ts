@@ -1,10 +1,10 @@
 // Tests the Docker API's networks, secrets, configs, nodes, logs and events, and the rights of tokens.
 
 import { describe, expect, test } from "vitest";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import type { SwarmConfig, SwarmNetwork, SwarmNode } from "../../src/docker-api/swarm-types.ts";
-import { confinedTo } from "../api/confined/set-up.ts";
-import { NodeLogs } from "../fakes/node-logs.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import type { SwarmConfig, SwarmNetwork, SwarmNode } from "#docker-api/swarm-types.ts";
+import { confinedTo } from "#test/api/confined/set-up.ts";
+import { NodeLogs } from "#test/fakes/node-logs.ts";
 import { deployStack, DockerClient, plainService, serveDocker, stackLabel, withContainer } from "./serving.ts";
 
 const SHOP = { label: ["com.docker.stack.namespace=shop"] };

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isRecord } from "../../src/docker-api/shapes.ts";
+import { isRecord } from "#docker-api/shapes.ts";
 import { deployStack, plainService, serveDocker } from "./serving.ts";
 
 const container = (fields: object): object => plainService("web", fields);

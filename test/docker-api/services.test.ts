@@ -1,12 +1,12 @@
 // Tests the Docker API's services and tasks against davit's own API: both show the same objects.
 
 import { describe, expect, test } from "vitest";
-import type { DavitClient } from "../../src/client/types.ts";
-import { PULL_DIGEST } from "../../src/docker-api/conventions.ts";
-import type { SwarmService, SwarmServiceSpec, SwarmTask } from "../../src/docker-api/swarm-types.ts";
-import { stack } from "../api/confined/set-up.ts";
-import { deploy } from "../api/serving.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { DavitClient } from "#client/types.ts";
+import { PULL_DIGEST } from "#docker-api/conventions.ts";
+import type { SwarmService, SwarmServiceSpec, SwarmTask } from "#docker-api/swarm-types.ts";
+import { stack } from "#test/api/confined/set-up.ts";
+import { deploy } from "#test/api/serving.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deployStack, DockerClient, plainService, serveDocker, withContainer } from "./serving.ts";
 
 const replicas = (Replicas: number) => (spec: SwarmServiceSpec) => ({ ...spec, Mode: { Replicated: { Replicas } } });

@@ -1,11 +1,11 @@
 // Connects the Docker API to a test coordinator, and builds requests in the form in which the docker CLI sends them.
 
 import { expect } from "vitest";
-import type { DavitClient } from "../../src/client/types.ts";
-import { createDockerApi } from "../../src/docker-api/api.ts";
-import type { Timers } from "../../src/docker-api/cluster-reader.ts";
-import type { SwarmContainerSpec, SwarmService, SwarmServiceSpec } from "../../src/docker-api/swarm-types.ts";
-import { serve, type Serving } from "../api/serving.ts";
+import type { DavitClient } from "#client/types.ts";
+import { createDockerApi } from "#docker-api/api.ts";
+import type { Timers } from "#docker-api/cluster-reader.ts";
+import type { SwarmContainerSpec, SwarmService, SwarmServiceSpec } from "#docker-api/swarm-types.ts";
+import { serve, type Serving } from "#test/api/serving.ts";
 
 const NO_DELAYS: Timers = {
   nowMs: () => Date.now(),

@@ -1,10 +1,10 @@
 // Creates the CommandContext that tests pass to commands along with the state.
 
 import { randomBytes } from "node:crypto";
-import type { CommandContext } from "../../src/core/commands/command.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom } from "../../src/core/model/ids.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
-import { createHasher } from "../../src/system/hasher.ts";
+import type { CommandContext } from "#core/commands/command.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/model/ids.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import { createHasher } from "#system/hasher.ts";
 
 /** Uses real hashes. IDs are random unless a seed is given. */
 export function commandContext(nowMs: number, seed: string = idFromBytes(randomBytes(ID_BYTES))): CommandContext {

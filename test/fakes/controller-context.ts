@@ -1,11 +1,11 @@
 // Creates the context for a controller under test. Commits are applied to the state immediately, unless the test makes
 // them fail.
 
-import type { CommitListener } from "../../src/coordinator/commit-queue.ts";
-import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
-import type { EventDraft } from "../../src/core/model/records.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
-import type { Clock } from "../../src/ports/clock.ts";
+import type { CommitListener } from "#coordinator/commit-queue.ts";
+import type { ControllerContext } from "#coordinator/controllers/controller.ts";
+import type { EventDraft } from "#core/model/records.ts";
+import { applyChanges } from "#core/model/world.ts";
+import type { Clock } from "#ports/clock.ts";
 import { silentLog } from "./silent-log.ts";
 import { WorldModel } from "./world-model.ts";
 

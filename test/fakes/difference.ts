@@ -1,7 +1,7 @@
 // Computes the list of changes that turns one state into another, in the form that commits use.
 
-import type { Change } from "../../src/core/model/records.ts";
-import type { MutableState } from "../../src/core/model/world.ts";
+import type { Change } from "#core/model/records.ts";
+import type { MutableState } from "#core/model/world.ts";
 
 export function diffStates(before: MutableState, after: MutableState): readonly Change[] {
   const changes: Change[] = [];

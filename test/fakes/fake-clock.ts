@@ -1,7 +1,7 @@
 // Implements a clock that advances only when the test calls `advance`. Timers fire in order of their due time, then of
 // their creation.
 
-import type { Clock, Timer } from "../../src/ports/clock.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
 
 type PendingTimer = { readonly atMs: number; readonly seq: number; readonly run: () => void };
 

@@ -1,8 +1,8 @@
 // Implements an in-memory container engine whose containers exit or hang as the test directs. It emits events, records
 // all calls, and rejects duplicate names, duplicate ports and missing images like a real engine.
 
-import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
-import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
+import type { ResourceSpec } from "#core/model/service-spec.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
 import {
   type ContainerEngine,
   type ContainerRequest,
@@ -20,8 +20,8 @@ import {
   type LogChunk,
   type RegistryLogin,
   type VolumeDriver,
-} from "../../src/ports/container-engine.ts";
-import type { Clock } from "../../src/ports/clock.ts";
+} from "#ports/container-engine.ts";
+import type { Clock } from "#ports/clock.ts";
 
 export type FakeContainer = EngineContainer & {
   readonly request?: ContainerRequest;

@@ -1,12 +1,12 @@
 // Fakes what `davit standby` needs around the primary: its member of the pair, its machine, and the nodes' shells. The
 // primary runs on the node n1. A new standby is paired at once, and protected if the cluster has a third node.
 
-import type { StandbyOperationsInput } from "../../src/coordinator/pair/hosts/operations.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { State } from "../../src/core/model/world.ts";
-import { recordForSolePrimary, type PairRecord } from "../../src/core/pair/pair-record.ts";
-import { describeProblem, type PairProblemKind, type PairStatus } from "../../src/core/pair/status.ts";
-import type { ExecResult } from "../../src/ports/host-shell.ts";
+import type { StandbyOperationsInput } from "#coordinator/pair/hosts/operations.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { State } from "#core/model/world.ts";
+import { recordForSolePrimary, type PairRecord } from "#core/pair/pair-record.ts";
+import { describeProblem, type PairProblemKind, type PairStatus } from "#core/pair/status.ts";
+import type { ExecResult } from "#ports/host-shell.ts";
 import { silentLog } from "./silent-log.ts";
 
 const SHA256 = "a".repeat(64);

@@ -1,7 +1,7 @@
 // Implements the agent's interface to the watchdog in memory. It kills nothing by itself.
 
-import type { TaskId } from "../../src/core/model/ids.ts";
-import type { Watchdog } from "../../workers/agent/fence/task-fence.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { Watchdog } from "#workers/agent/fence/task-fence.ts";
 
 export class FakeWatchdog implements Watchdog {
   readonly taskIds = new Set<TaskId>();

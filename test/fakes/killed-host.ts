@@ -14,7 +14,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { HostCommands } from "../../src/ports/host-shell.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 
 /**
  * A wrapper that counts the programs a script starts and kills the whole script at number KILL_AT. The programs of a

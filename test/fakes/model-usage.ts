@@ -1,14 +1,14 @@
 // Runs the real UsageController on a WorldModel whose agents report a constant load for each running task.
 
-import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
-import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";
-import { UsageController } from "../../src/coordinator/usage/usage-controller.ts";
-import { currentVersion } from "../../src/core/facts/current-version.ts";
-import type { Node, Service } from "../../src/core/model/records.ts";
-import type { Counters, UsageReading } from "../../src/core/model/usage-counters.ts";
-import { type State, versionKey } from "../../src/core/model/world.ts";
-import { emptyHistory } from "../../src/core/usage/history.ts";
-import type { Clock } from "../../src/ports/clock.ts";
+import type { ControllerContext } from "#coordinator/controllers/controller.ts";
+import type { HistoryFile } from "#coordinator/usage/history-file.ts";
+import { UsageController } from "#coordinator/usage/usage-controller.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import type { Node, Service } from "#core/model/records.ts";
+import type { Counters, UsageReading } from "#core/model/usage-counters.ts";
+import { type State, versionKey } from "#core/model/world.ts";
+import { emptyHistory } from "#core/usage/history.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** A task uses 0.05 cores, 32 MiB, and 1 and 4 KiB/s, a node ten times that. Each node routes 10 requests a second to a service, and 0.1 fail. */
 export function steadyReading(state: State, node: Node, bootMs: number): UsageReading {

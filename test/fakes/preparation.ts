@@ -1,9 +1,9 @@
 // Helps invariant checks count prepared tasks, whose containers are created while the tasks that they replace still
 // run.
 
-import { hasTerminated, isCompleted } from "../../src/core/facts/tasks.ts";
-import type { Service, Task } from "../../src/core/model/records.ts";
-import { type State, versionKey } from "../../src/core/model/world.ts";
+import { hasTerminated, isCompleted } from "#core/facts/tasks.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import { type State, versionKey } from "#core/model/world.ts";
 
 /**
  * Returns the task on the same node that a prepared task replaces, unless it has ended. Until then the two share one

@@ -1,6 +1,6 @@
 // Defines a logger that discards all messages.
 
-import type { Log } from "../../src/ports/log.ts";
+import type { Log } from "#ports/log.ts";
 
 export const silentLog: Log = {
   debug: () => undefined,

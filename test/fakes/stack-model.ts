@@ -1,14 +1,14 @@
 // A model cluster with the stack "shop", which is changed by the real commands. For tests of what a sequence of a
 // user's commands leads to.
 
-import { progressView } from "../../src/api/progress.ts";
-import type { ProgressView } from "../../src/contract/system.ts";
-import type { Command } from "../../src/core/commands/command.ts";
-import { resolveService } from "../../src/core/commands/resolve.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { templateOf } from "../../src/core/facts/tasks.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
+import { progressView } from "#api/progress.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { Command } from "#core/commands/command.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { templateOf } from "#core/facts/tasks.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "./command-context.ts";
 import { stackOf } from "./stacks.ts";
 import { WorldModel } from "./world-model.ts";

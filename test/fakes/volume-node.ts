@@ -1,10 +1,10 @@
 // Models the Docker volumes and the disk of one node in memory, and runs the agent's real volume store on them. Data is
 // a list of writes.
 
-import type { Clock } from "../../src/ports/clock.ts";
-import type { EngineVolume, EngineVolumes, MountingContainer } from "../../src/ports/engine-volumes.ts";
-import type { VolumeDisk } from "../../workers/agent/volumes/store/volume-disk.ts";
-import { VolumeStore, type VolumeStoreInput } from "../../workers/agent/volumes/store/volume-store.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
+import type { VolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
+import { VolumeStore, type VolumeStoreInput } from "#workers/agent/volumes/store/volume-store.ts";
 
 type Folder = { readonly inode: number; writes: string[] };
 type Entry = { readonly volume: EngineVolume; readonly files: Map<string, string>; data: Folder | undefined };

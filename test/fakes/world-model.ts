@@ -2,29 +2,21 @@
 // their assignments one step at a time. All decisions come from the real planner.
 
 import { expect } from "vitest";
-import { FIRST_PROTOCOL } from "../../src/core/model/features.ts";
-import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
-import type {
-  Availability,
-  EdgeSettings,
-  Node,
-  NodeStatus,
-  Service,
-  Task,
-  TaskStatus,
-} from "../../src/core/model/records.ts";
-import { leaseMsOf } from "../../src/core/facts/sites.ts";
-import { edgeLostAfterMs } from "../../src/core/lease/leases.ts";
-import { LEASE_MS } from "../../src/core/model/lease.ts";
-import type { JobSpec } from "../../src/core/model/job.ts";
+import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "#core/model/ids.ts";
+import type { Availability, EdgeSettings, Node, NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
+import { leaseMsOf } from "#core/facts/sites.ts";
+import { edgeLostAfterMs } from "#core/lease/leases.ts";
+import { LEASE_MS } from "#core/model/lease.ts";
+import type { JobSpec } from "#core/model/job.ts";
 import {
   type Dependency,
   isJobMode,
   type ServiceMode,
   type ServiceSpec,
   type TaskTemplate,
-} from "../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../src/core/model/update-policy.ts";
+} from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
 import {
   applyChange,
   applyChanges,
@@ -35,12 +27,12 @@ import {
   type Presence,
   versionKey,
   type World,
-} from "../../src/core/model/world.ts";
-import { plan } from "../../src/core/plan/plan.ts";
-import { stepToChanges, type Step } from "../../src/core/plan/step.ts";
-import { describeStep } from "../../src/core/plan/describe-step.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
+} from "#core/model/world.ts";
+import { plan } from "#core/plan/plan.ts";
+import { stepToChanges, type Step } from "#core/plan/step.ts";
+import { describeStep } from "#core/plan/describe-step.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 import { advanceTask } from "./model-agents.ts";
 
 const nextRunTime = createNextRunCalculator();

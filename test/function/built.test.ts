@@ -4,14 +4,14 @@ import { chmodSync, mkdirSync, symlinkSync, truncateSync, utimesSync } from "nod
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { runBuildScript } from "../../src/cli/function/build-script.ts";
-import { parseCommand } from "../../src/cli/function/built/command.ts";
-import { prepareFunction } from "../../src/cli/function/built/prepare.ts";
-import { loadFunction } from "../../src/cli/function/load.ts";
-import { FILE_VARIABLES, WORKING_DIRECTORY } from "../../src/core/model/function-files.ts";
-import { findUnsupportedFeature } from "../../src/core/protocol/agent-features.ts";
-import { OtherVersions } from "../../workers/agent/function/other-versions.ts";
-import { Harness } from "../cli/harness.ts";
+import { runBuildScript } from "#cli/function/build-script.ts";
+import { parseCommand } from "#cli/function/built/command.ts";
+import { prepareFunction } from "#cli/function/built/prepare.ts";
+import { loadFunction } from "#cli/function/load.ts";
+import { FILE_VARIABLES, WORKING_DIRECTORY } from "#core/model/function-files.ts";
+import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
+import { OtherVersions } from "#workers/agent/function/other-versions.ts";
+import { Harness } from "#test/cli/harness.ts";
 import { type Files, load, start, stopFunctionsAfterEach, writeProject } from "./running.ts";
 
 stopFunctionsAfterEach();

@@ -3,8 +3,8 @@
 
 import { basename } from "node:path";
 import { expect, test } from "vitest";
-import { findUnsupportedFeature } from "../../src/core/protocol/agent-features.ts";
-import { Harness } from "../cli/harness.ts";
+import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
+import { Harness } from "#test/cli/harness.ts";
 import { type Files, load, writeProject } from "./running.ts";
 
 const HELLO = 'export default { fetch: () => new Response("hello"), scheduled() {} };';

@@ -4,13 +4,13 @@ import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterEach } from "vitest";
-import type { BundleResult } from "../../src/cli/function/bundle.ts";
-import { codeOf, LocalFiles } from "../../src/cli/function/files-dev.ts";
-import type { FunctionFlags } from "../../src/cli/function/flags.ts";
-import { loadFunction } from "../../src/cli/function/load.ts";
-import { renderError } from "../../src/cli/render/error.ts";
-import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "../../src/core/model/function.ts";
-import { Harness } from "../cli/harness.ts";
+import type { BundleResult } from "#cli/function/bundle.ts";
+import { codeOf, LocalFiles } from "#cli/function/files-dev.ts";
+import type { FunctionFlags } from "#cli/function/flags.ts";
+import { loadFunction } from "#cli/function/load.ts";
+import { renderError } from "#cli/render/error.ts";
+import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "#core/model/function.ts";
+import { Harness } from "#test/cli/harness.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 /** With this pool, the runtime takes the test's requests for those of an ingress. */

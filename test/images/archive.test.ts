@@ -5,12 +5,12 @@ import { tmpdir } from "node:os";
 import { gzipSync, zstdCompressSync } from "node:zlib";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { isImageName } from "../../src/core/model/image-name.ts";
-import { builtImageName, referenceHasDigest, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
-import { readArchive } from "../../src/images/read-archive.ts";
-import { SkippedLayerError } from "../../src/images/unpacked-files.ts";
-import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isImageName } from "#core/model/image-name.ts";
+import { builtImageName, referenceHasDigest, normalizeImageName, referenceOf } from "#core/model/image.ts";
+import { readArchive } from "#images/read-archive.ts";
+import { SkippedLayerError } from "#images/unpacked-files.ts";
+import { manifestDigest, writeArchive } from "#images/write-archive.ts";
 import { classicFiles, configOf, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
 
 const LAYERS = [layerOf("base", 3_000), layerOf("app", 700)];

@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { BlobStore, UPLOAD_RETENTION_MS } from "../../src/images/blob-store.ts";
+import { BlobStore, UPLOAD_RETENTION_MS } from "#images/blob-store.ts";
 import { digestOf, layerOf, pieces, readAll } from "./archives.ts";
 
 const LAYER = layerOf("layer");

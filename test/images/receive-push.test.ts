@@ -3,7 +3,7 @@
 import { tmpdir } from "node:os";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { receivePush } from "../../src/images/receive-push.ts";
+import { receivePush } from "#images/receive-push.ts";
 import { configOf, digestOf, layerOf, readAll } from "./archives.ts";
 
 const [BASE, APP] = [layerOf("base"), layerOf("app", 700_000)];

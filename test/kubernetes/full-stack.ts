@@ -11,10 +11,10 @@ import type {
   RuntimeOptions,
   ServiceSpec,
   VolumeSpec,
-} from "../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../src/core/model/update-policy.ts";
-import { type ExportOptions } from "../../src/kubernetes/manifest.ts";
-import { type Complete, FULL_ROUTE } from "../fakes/full-route.ts";
+} from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { type ExportOptions } from "#kubernetes/manifest.ts";
+import { type Complete, FULL_ROUTE } from "#test/fakes/full-route.ts";
 
 export const OPTIONS: ExportOptions = {
   publish: "load-balancer",

@@ -3,9 +3,9 @@
 // several stacks and must matter in at least one.
 
 import { expect, test } from "vitest";
-import type { Probe, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../src/core/model/update-policy.ts";
-import { exportStack } from "../../src/kubernetes/export.ts";
+import type { Probe, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { exportStack } from "#kubernetes/export.ts";
 import { FULL, OPTIONS } from "./full-stack.ts";
 
 type Path = readonly (string | number)[];

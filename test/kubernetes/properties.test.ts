@@ -4,10 +4,10 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import type { StackSpec } from "../../src/core/model/service-spec.ts";
-import { exportStack } from "../../src/kubernetes/export.ts";
-import type { ExportOptions } from "../../src/kubernetes/manifest.ts";
-import { formatManifest, formatManifests } from "../../src/kubernetes/print.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import { exportStack } from "#kubernetes/export.ts";
+import type { ExportOptions } from "#kubernetes/manifest.ts";
+import { formatManifest, formatManifests } from "#kubernetes/print.ts";
 import { arbitraryOptions, arbitraryStack } from "./arbitrary-stacks.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";

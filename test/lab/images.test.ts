@@ -6,9 +6,9 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync }
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import type { PushedImage } from "../../src/cli/image/upload.ts";
-import type { ImageView } from "../../src/contract/images.ts";
-import { argumentsOf } from "../remedies/commands.ts";
+import type { PushedImage } from "#cli/image/upload.ts";
+import type { ImageView } from "#contract/images.ts";
+import { argumentsOf } from "#test/remedies/commands.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { runCommand, runOrThrow } from "./run-command.ts";

@@ -5,8 +5,8 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { populateCluster } from "../api/populate-cluster.ts";
-import { serve } from "../api/serving.ts";
+import { populateCluster } from "#test/api/populate-cluster.ts";
+import { serve } from "#test/api/serving.ts";
 
 const EXAMPLES = join(import.meta.dirname, "..", "..", "examples", "prometheus");
 

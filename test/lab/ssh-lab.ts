@@ -3,14 +3,14 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join as joinPath } from "node:path";
-import { publicKeyLine } from "../ssh/public-key.ts";
-import type { NodeLinks, NodeTarget } from "../../src/ssh/node-links.ts";
-import { type CompressedBinary, type CompressibleBinary, compressBinary } from "../../src/ssh/bootstrap/binary.ts";
-import { joinHost, type JoinInput, type JoinOutcome } from "../../src/ssh/bootstrap/join-host.ts";
-import type { StepProgress } from "../../src/ssh/bootstrap/steps.ts";
-import type { UserSshLogin } from "../../src/ssh/bootstrap/user-connection.ts";
-import { DialPolicy } from "../../src/ssh/dial-policy.ts";
-import { createKeyPair } from "../../src/ssh/key-pair.ts";
+import { publicKeyLine } from "#test/ssh/public-key.ts";
+import type { NodeLinks, NodeTarget } from "#ssh/node-links.ts";
+import { type CompressedBinary, type CompressibleBinary, compressBinary } from "#ssh/bootstrap/binary.ts";
+import { joinHost, type JoinInput, type JoinOutcome } from "#ssh/bootstrap/join-host.ts";
+import type { StepProgress } from "#ssh/bootstrap/steps.ts";
+import type { UserSshLogin } from "#ssh/bootstrap/user-connection.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { createKeyPair } from "#ssh/key-pair.ts";
 import { testLab } from "./lab.ts";
 
 export const lab = testLab();

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import packageJson from "../../package.json" with { type: "json" };
-import { isDocument } from "../tidy/doc-paths.ts";
-import { sources } from "../tidy/sources.ts";
+import { isDocument } from "#test/tidy/doc-paths.ts";
+import { sources } from "#test/tidy/sources.ts";
 import { corePages, excessWords, longLines, MAX_CORE_WORDS, namedReleases } from "./brevity.ts";
 
 const pages = sources((path) => path === "CHANGELOG.md" || (isDocument(path) && !path.startsWith("test/")));

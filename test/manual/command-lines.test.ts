@@ -1,8 +1,8 @@
 // Checks that the command lines in the pages for users name only commands and flags that exist.
 
 import { expect, test } from "vitest";
-import { PAGES } from "../../src/cli/manual/pages.ts";
-import { sources } from "../tidy/sources.ts";
+import { PAGES } from "#cli/manual/pages.ts";
+import { sources } from "#test/tidy/sources.ts";
 import { commandFaults, commandLinesIn } from "./command-lines.ts";
 
 const paths = ["README.md", "SECURITY.md", "docs/README.md", ...[...PAGES.keys()].map((topic) => `docs/${topic}.md`)];

@@ -1,12 +1,12 @@
 // Finds the davit command lines in the code blocks and code spans of a page, and checks their commands and flags against
 // the real command tree. Arguments are not checked, because the manual uses placeholders for them.
 
-import { prepareArguments } from "../../src/cli/arguments.ts";
-import { PAGES } from "../../src/cli/manual/pages.ts";
-import { UP_HELP } from "../../src/coordinator/options.ts";
-import { reasonOf } from "../../src/core/model/errors.ts";
-import { flagsOf, ROOT_COMMAND, type Target } from "../cli/command-tree.ts";
-import type { Source } from "../tidy/sources.ts";
+import { prepareArguments } from "#cli/arguments.ts";
+import { PAGES } from "#cli/manual/pages.ts";
+import { UP_HELP } from "#coordinator/options.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { flagsOf, ROOT_COMMAND, type Target } from "#test/cli/command-tree.ts";
+import type { Source } from "#test/tidy/sources.ts";
 import { readLines } from "./markdown.ts";
 
 /** What may stand before a command: a prompt, a shell operator, a variable, sudo, ssh, or the start of a YAML step. */

@@ -3,11 +3,11 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { PAGES } from "../../src/cli/manual/pages.ts";
-import { SECTIONS_BY_EVENT } from "../lab/tutorial/bad-days-sections.ts";
-import { readSteps } from "../lab/tutorial/steps.ts";
-import { isDocument } from "../tidy/doc-paths.ts";
-import { ROOT, type Source, sources } from "../tidy/sources.ts";
+import { PAGES } from "#cli/manual/pages.ts";
+import { SECTIONS_BY_EVENT } from "#test/lab/tutorial/bad-days-sections.ts";
+import { readSteps } from "#test/lab/tutorial/steps.ts";
+import { isDocument } from "#test/tidy/doc-paths.ts";
+import { ROOT, type Source, sources } from "#test/tidy/sources.ts";
 
 const documents = new Map(sources(isDocument).map(({ path, text }) => [path, text]));
 const productCode = sources((path) => /^(src|workers)\//.test(path))

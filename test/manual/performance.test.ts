@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { BENCHMARKS } from "../../bench/benchmarks.ts";
 import { renderPage, SECTIONS } from "../../bench/page.ts";
 import { readResults } from "../../bench/results.ts";
-import { ROOT } from "../tidy/sources.ts";
+import { ROOT } from "#test/tidy/sources.ts";
 
 const PATH = join(ROOT, "docs/performance.md");
 const page = readFileSync(PATH, "utf8");

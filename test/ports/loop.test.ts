@@ -1,8 +1,8 @@
 // Tests the background loop: when it runs, how it retries after failures, and how it stops.
 
 import { expect, test } from "vitest";
-import { Loop } from "../../src/ports/loop.ts";
-import { FakeClock, settle } from "../fakes/fake-clock.ts";
+import { Loop } from "#ports/loop.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
 
 /** Creates a loop that records the time of each run. `run` decides the result of each run. */
 function loopOf(run: (count: number) => Promise<number | undefined>) {

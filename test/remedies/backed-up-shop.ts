@@ -2,20 +2,20 @@
 // a repository in memory.
 
 import { expect, onTestFinished } from "vitest";
-import type { VolumeBackupView } from "../../src/contract/backups.ts";
-import { NodeSlots } from "../../src/coordinator/volumes/node-slots.ts";
-import type { ResticClient } from "../../src/coordinator/volumes/restic-client.ts";
-import { VolumeBackupController } from "../../src/coordinator/volumes/volume-backup-controller.ts";
-import { completeTransfer } from "../../src/core/commands/volumes/transfer-stages.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { BackupSpec } from "../../src/core/model/service-spec.ts";
-import type { Snapshot, VolumeBackup } from "../../src/core/model/volume-backup.ts";
-import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { commandContext } from "../fakes/command-context.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { VolumeBackupView } from "#contract/backups.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import type { ResticClient } from "#coordinator/volumes/restic-client.ts";
+import { VolumeBackupController } from "#coordinator/volumes/volume-backup-controller.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { BackupSpec } from "#core/model/service-spec.ts";
+import type { Snapshot, VolumeBackup } from "#core/model/volume-backup.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { expectRemedyEnds, paste, type PasteOptions, problemsOf } from "./owner.ts";
 
 export class BackedUpShop {

@@ -1,11 +1,11 @@
 // Causes the problems of volume backups, and runs their remedies.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
+import { asId } from "#core/model/ids.ts";
 import { BackedUpShop } from "./backed-up-shop.ts";
 import { onlyCommandIn } from "./commands.ts";
 import { problemOf } from "./owner.ts";
-import { allLists, pinFrom } from "../fakes/pins.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 const HOUR_MS = 3_600_000;
 const BACK_UP = "volume backup shop_data --detach";

@@ -1,12 +1,12 @@
 // Runs the remedies for the problems of certificates.
 
 import { onTestFinished, test } from "vitest";
-import { describePem } from "../../src/certificates/inspect.ts";
-import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
-import { CertificateController } from "../../src/coordinator/certificates/certificate-controller.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
-import { serviceOf } from "../fakes/stacks.ts";
+import { describePem } from "#certificates/inspect.ts";
+import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
 import { expectRemedyEnds } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
 

@@ -1,8 +1,8 @@
 // Takes the davit commands out of a remedy's text, as a reader would. It needs no cluster, so lab tests can use it too.
 
 import { expect } from "vitest";
-import { buildCli } from "../../src/cli/app.ts";
-import { splitWords } from "../../src/compose/spec/values.ts";
+import { buildCli } from "#cli/app.ts";
+import { splitWords } from "#compose/spec/values.ts";
 
 const { root } = buildCli({ withStackTraces: false, asJson: false });
 

@@ -1,11 +1,11 @@
 // Runs the remedies for the coordinator's storage and its notification channels.
 
 import { expect, onTestFinished, test } from "vitest";
-import { DiskFullError } from "../../src/core/model/errors.ts";
-import { refusal, serve } from "../api/serving.ts";
-import { Harness } from "../cli/harness.ts";
-import { settle } from "../fakes/fake-clock.ts";
-import { startReceiver } from "../fakes/http-receiver.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import { refusal, serve } from "#test/api/serving.ts";
+import { Harness } from "#test/cli/harness.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
+import { startReceiver } from "#test/fakes/http-receiver.ts";
 import { expectRemedyEnds, paste, pasteRemedy } from "./owner.ts";
 
 test("the remedy for a failing channel ends the problem once its receiver works", async () => {

@@ -1,9 +1,9 @@
 // Runs the remedies for the problems of jobs.
 
 import { expect, test } from "vitest";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { serviceOf } from "../fakes/stacks.ts";
-import { JOB } from "../fakes/world-model.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { JOB } from "#test/fakes/world-model.ts";
 import { expectRemedyEnds, paste } from "./owner.ts";
 import { LOG_LINE, reportTasks, serveServices } from "./shop.ts";
 

@@ -1,9 +1,9 @@
 // Loses the node of services with several volumes, and runs the first command of their remedy.
 
 import { expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { localProject } from "../cli/local-project.ts";
-import { allLists, pinFrom } from "../fakes/pins.ts";
+import { asId } from "#core/model/ids.ts";
+import { localProject } from "#test/cli/local-project.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { BackedUpShop } from "./backed-up-shop.ts";
 import { commandsIn } from "./commands.ts";
 import { paste, problemOf, problemsOf } from "./owner.ts";

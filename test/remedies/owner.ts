@@ -2,11 +2,11 @@
 // the API and the planner are real. The cluster's time passes only while a command waits, and after it has ended.
 
 import { expect } from "vitest";
-import type { ClusterFlags } from "../../src/cli/clusters/choose-cluster.ts";
-import type { CliContext } from "../../src/cli/context.ts";
-import type { ClusterProblem, StatusView } from "../../src/contract/status.ts";
-import type { Serving } from "../api/serving.ts";
-import { Harness, type HarnessOptions } from "../cli/harness.ts";
+import type { ClusterFlags } from "#cli/clusters/choose-cluster.ts";
+import type { CliContext } from "#cli/context.ts";
+import type { ClusterProblem, StatusView } from "#contract/status.ts";
+import type { Serving } from "#test/api/serving.ts";
+import { Harness, type HarnessOptions } from "#test/cli/harness.ts";
 import { argumentsOf, commandsIn } from "./commands.ts";
 
 /** Long enough for an update of a few tasks, and far too short for a warning to expire. */

@@ -1,14 +1,14 @@
 // Tests how a registry login is checked when it is given and later, and runs the remedy for one that has expired.
 
 import { expect, onTestFinished, test } from "vitest";
-import { checkLogin, LoginCheckController } from "../../src/coordinator/images/login-check-controller.ts";
-import { recordLoginCheck } from "../../src/core/commands/registries.ts";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { createClient } from "../../src/client/client.ts";
-import { serve } from "../api/serving.ts";
-import { Harness } from "../cli/harness.ts";
-import { controllerContext } from "../fakes/controller-context.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { checkLogin, LoginCheckController } from "#coordinator/images/login-check-controller.ts";
+import { recordLoginCheck } from "#core/commands/registries.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { createClient } from "#client/client.ts";
+import { serve } from "#test/api/serving.ts";
+import { Harness } from "#test/cli/harness.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { expectRemedyEnds, problemOf, problemsOf } from "./owner.ts";
 
 const HOST = "registry.test:5000";

@@ -1,11 +1,11 @@
 // Runs the remedies for the problems that a restore of the coordinator leaves.
 
 import { expect, test } from "vitest";
-import { recordReplacedCoordinator } from "../../src/core/commands/restore.ts";
-import { applyChanges, copyState, RECORD_KINDS } from "../../src/core/model/world.ts";
-import type { Serving } from "../api/serving.ts";
-import { restore } from "../core/restore/restored-world.ts";
-import { classicFiles, layerOf, tarOf } from "../images/archives.ts";
+import { recordReplacedCoordinator } from "#core/commands/restore.ts";
+import { applyChanges, copyState, RECORD_KINDS } from "#core/model/world.ts";
+import type { Serving } from "#test/api/serving.ts";
+import { restore } from "#test/core/restore/restored-world.ts";
+import { classicFiles, layerOf, tarOf } from "#test/images/archives.ts";
 import { commandsIn } from "./commands.ts";
 import { expectRemedyEnds, paste, problemOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";

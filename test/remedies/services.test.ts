@@ -1,11 +1,11 @@
 // Runs the remedies for the problems of services.
 
 import { expect, test } from "vitest";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { Serving } from "../api/serving.ts";
-import { N1 } from "../cli/served-shop.ts";
-import { serviceOf } from "../fakes/stacks.ts";
-import { UPDATE } from "../fakes/world-model.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { Serving } from "#test/api/serving.ts";
+import { N1 } from "#test/cli/served-shop.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { UPDATE } from "#test/fakes/world-model.ts";
 import { expectRemedyEnds, paste, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
 import { folderWith, LOG_LINE, reportTasks, serveServices } from "./shop.ts";
 

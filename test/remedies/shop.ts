@@ -3,10 +3,10 @@
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { TaskStatus } from "../../src/core/model/records.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { stackOf } from "../fakes/stacks.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { stackOf } from "#test/fakes/stacks.ts";
 
 export const LOG_LINE = "the database refused the connection";
 

@@ -1,9 +1,9 @@
 // Runs the remedies for the problems of tokens.
 
 import { expect, test } from "vitest";
-import { createClient } from "../../src/client/client.ts";
-import { serve } from "../api/serving.ts";
-import { serviceOf } from "../fakes/stacks.ts";
+import { createClient } from "#client/client.ts";
+import { serve } from "#test/api/serving.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
 import { expectRemedyEnds, paste, problemOf } from "./owner.ts";
 import { serveServices } from "./shop.ts";
 

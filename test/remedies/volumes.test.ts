@@ -2,19 +2,19 @@
 // are real, so each test can check which data the database has afterwards.
 
 import { expect, onTestFinished, test } from "vitest";
-import { NodeSlots } from "../../src/coordinator/volumes/node-slots.ts";
-import { VolumeDeletionController } from "../../src/coordinator/volumes/volume-deletion-controller.ts";
-import { addNode } from "../../src/core/commands/add-node.ts";
-import { clusterOf } from "../../src/core/facts/nodes.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { Volume } from "../../src/core/model/records.ts";
-import { deploy, serve, type Serving } from "../api/serving.ts";
-import { N1, N2 } from "../cli/served-shop.ts";
-import { HistoryCluster } from "../coordinator/volumes/history-cluster.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import { VolumeDeletionController } from "#coordinator/volumes/volume-deletion-controller.ts";
+import { addNode } from "#core/commands/add-node.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Volume } from "#core/model/records.ts";
+import { deploy, serve, type Serving } from "#test/api/serving.ts";
+import { N1, N2 } from "#test/cli/served-shop.ts";
+import { HistoryCluster } from "#test/coordinator/volumes/history-cluster.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { commandsIn } from "./commands.ts";
 import { expectRemedyEnds, paste, type PasteOptions, pasteRemedy, problemOf, problemsOf } from "./owner.ts";
-import { pinFrom } from "../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 const COPY = { everyMs: 60_000 };
 /** Long enough for the nodes to report their volumes, and for the second copy to be renewed. */

@@ -2,13 +2,13 @@
 // is shared by the running containers, each of which also uses a whole core in its first seconds.
 
 import { expect, test } from "vitest";
-import { AutoscaleController } from "../../src/coordinator/scheduler/autoscale-controller.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import type { Node, Service } from "../../src/core/model/records.ts";
-import type { AutoscaleSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { UsageReading } from "../../src/core/model/usage-counters.ts";
-import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
-import { template, UPDATE } from "../fakes/world-model.ts";
+import { AutoscaleController } from "#coordinator/scheduler/autoscale-controller.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import type { Node, Service } from "#core/model/records.ts";
+import type { AutoscaleSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import type { UsageReading } from "#core/model/usage-counters.ts";
+import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template, UPDATE } from "#test/fakes/world-model.ts";
 import { Cluster, type ClusterOptions } from "./world/cluster.ts";
 
 const MINUTE_MS = 60_000;

@@ -1,14 +1,14 @@
 // Tests that the volume of a `./file` follows its services to other nodes until a task writes to it.
 
 import { expect, test } from "vitest";
-import type { NodePatch } from "../../src/contract/nodes.ts";
-import { updateNode } from "../../src/core/commands/nodes.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { oldDataNodesOf, writesInOldCopiesOf } from "../../src/core/facts/volume-replicas.ts";
-import { encodeFolder } from "../../src/core/model/folder-contents.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { volumeByName } from "../../src/core/model/world.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { NodePatch } from "#contract/nodes.ts";
+import { updateNode } from "#core/commands/nodes.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { oldDataNodesOf, writesInOldCopiesOf } from "#core/facts/volume-replicas.ts";
+import { encodeFolder } from "#core/model/folder-contents.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { volumeByName } from "#core/model/world.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { ViolationRecorder } from "./checks/violation.ts";
 import { DataChecks } from "./volumes/data-checks.ts";
 import { addVolumeControllers } from "./volumes/run-seed.ts";
@@ -18,8 +18,8 @@ import type { Host } from "./world/host.ts";
 import { reportLoggedBugs } from "./checks/logged-bugs.ts";
 import { simHasher } from "./fakes/trust.ts";
 import { SeededRandom } from "./kernel/seeded-random.ts";
-import { moveVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
-import { mayFitSoon } from "../../src/api/unplaced-tasks.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { mayFitSoon } from "#api/unplaced-tasks.ts";
 
 const VOLUME = `shop${UNWRITTEN_SUFFIX}`;
 const FILES = encodeFolder([{ kind: "file", path: "site.conf", mode: 0o644, data: btoa("listen 80") }]);

@@ -2,8 +2,8 @@
 // another.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { runSeed } from "./run-seed.ts";
 import { Cluster } from "./world/cluster.ts";
 

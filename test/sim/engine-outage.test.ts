@@ -2,13 +2,13 @@
 // read the API views and the hosts' actual containers and packet rules.
 
 import { describe, expect, test } from "vitest";
-import { taskView } from "../../src/api/task-views.ts";
-import type { TaskView } from "../../src/contract/tasks.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { updateNode } from "../../src/core/commands/nodes.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
-import { template } from "../fakes/world-model.ts";
+import { taskView } from "#api/task-views.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { updateNode } from "#core/commands/nodes.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { type SimContainer, NO_ENGINE_FAULTS } from "./fakes/machine-engine.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";

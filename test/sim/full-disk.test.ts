@@ -1,8 +1,8 @@
 // Simulates a coordinator whose disk fills between a deployment and its plan.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 
 test("a planner whose steps do not fit on the disk is not idle, and saves them when there is space again", () => {

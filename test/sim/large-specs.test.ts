@@ -2,11 +2,11 @@
 // service does not block a node's other assignments.
 
 import { expect, test } from "vitest";
-import type { Command } from "../../src/core/commands/command.ts";
-import { deployStack, removeStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { updateService } from "../../src/core/commands/services.ts";
-import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
-import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { updateService } from "#core/commands/services.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";
 

@@ -1,9 +1,9 @@
 // Simulates nodes whose disk, memory, mesh or ingress fails. The tests read the stored conditions and the containers.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
-import { template } from "../fakes/world-model.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";
 

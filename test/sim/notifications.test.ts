@@ -2,15 +2,15 @@
 // problems come from the same views as those of `davit status`.
 
 import { expect, test } from "vitest";
-import type { ViewDependencies } from "../../src/api/dependencies.ts";
-import { clusterViews } from "../../src/api/status.ts";
-import { NotificationController } from "../../src/coordinator/notifications/notification-controller.ts";
-import { updateNode } from "../../src/core/commands/nodes.ts";
-import { addNotificationChannel } from "../../src/core/commands/notification-channels.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import type { Message } from "../../src/core/notifications/message.ts";
-import { findProblems } from "../../src/core/problems/find-problems.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import type { ViewDependencies } from "#api/dependencies.ts";
+import { clusterViews } from "#api/status.ts";
+import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
+import { updateNode } from "#core/commands/nodes.ts";
+import { addNotificationChannel } from "#core/commands/notification-channels.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import type { Message } from "#core/notifications/message.ts";
+import { findProblems } from "#core/problems/find-problems.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { SimStore } from "./fakes/sim-store.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";

@@ -2,10 +2,10 @@
 // nodes decides which coordinator keeps running.
 
 import { expect, test } from "vitest";
-import { COORDINATOR_STATE_FILES } from "../../src/coordinator/sessions/coordinator-votes.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { confirmDead } from "../../src/core/commands/nodes.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { COORDINATOR_STATE_FILES } from "#coordinator/sessions/coordinator-votes.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { confirmDead } from "#core/commands/nodes.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { CoordinatorMachine } from "./world/coordinator-machine.ts";
 import type { Host } from "./world/host.ts";

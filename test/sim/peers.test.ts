@@ -2,8 +2,8 @@
 // case runs with several seeds.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";
 

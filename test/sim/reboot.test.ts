@@ -1,12 +1,12 @@
 // Tests when a task with local data starts after its host has booted without a coordinator.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { promoteVolumeReplica } from "../../src/core/commands/volumes/promote-volume-replica.ts";
-import { restoreVolume } from "../../src/core/commands/volumes/volume-backups.ts";
-import type { VolumeSpec } from "../../src/core/model/service-spec.ts";
-import type { State, World } from "../../src/core/model/world.ts";
-import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
+import type { State, World } from "#core/model/world.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { ViolationRecorder } from "./checks/violation.ts";
 import { DataChecks } from "./volumes/data-checks.ts";
 import { addVolumeControllers, BACKUP } from "./volumes/run-seed.ts";

@@ -6,11 +6,11 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import type { HostCommands } from "../../src/ports/host-shell.ts";
-import { ensureBinary } from "../../src/ssh/bootstrap/agent.ts";
-import { uploadBinary } from "../../src/ssh/bootstrap/binary.ts";
-import { KilledHost } from "../fakes/killed-host.ts";
-import { PIECE_BYTES, uploadInPieces } from "../../src/ssh/bootstrap/binary-pieces.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { ensureBinary } from "#ssh/bootstrap/agent.ts";
+import { uploadBinary } from "#ssh/bootstrap/binary.ts";
+import { KilledHost } from "#test/fakes/killed-host.ts";
+import { PIECE_BYTES, uploadInPieces } from "#ssh/bootstrap/binary-pieces.ts";
 
 const PROGRAMS = ["mkdir", "dirname", "rm", "nice", "gzip", "sha256sum", "cut", "chmod", "sync", "ln", "mv"];
 const OLD = "#!/bin/sh\n# old\n";

@@ -3,9 +3,9 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
-import { withVariables } from "../../src/ssh/script.ts";
-import gatherFactsScript from "../../src/ssh/scripts/gather-facts.sh" with { type: "text" };
+import { parseFacts } from "#ssh/bootstrap/facts.ts";
+import { withVariables } from "#ssh/script.ts";
+import gatherFactsScript from "#ssh/scripts/gather-facts.sh" with { type: "text" };
 import { ScriptHost } from "./script-host.ts";
 
 test("only a connection to the agent's control socket counts as a coordinator, and no other process of davit's user does", async () => {

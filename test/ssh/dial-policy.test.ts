@@ -1,9 +1,9 @@
 // Tests the limits on concurrent SSH handshakes, and the reconnect backoff.
 
 import { expect, test } from "vitest";
-import { DialPolicy } from "../../src/ssh/dial-policy.ts";
-import { reconnectDelayMs } from "../../src/ssh/reconnect.ts";
-import { Semaphore } from "../../src/ssh/semaphore.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { reconnectDelayMs } from "#ssh/reconnect.ts";
+import { Semaphore } from "#ssh/semaphore.ts";
 
 /** Creates jobs that finish when the test says so, and counts how many run at once. */
 function makeWork(): { start: () => Promise<void>; finishOne: () => void; peak: () => number; running: () => number } {

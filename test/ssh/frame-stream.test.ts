@@ -2,9 +2,9 @@
 
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { FrameDecoder } from "../../src/core/protocol/codec.ts";
-import type { AgentFrame, CoordinatorFrame, LeaseRenewal } from "../../src/core/protocol/frames.ts";
-import { openFrameStream } from "../../src/ssh/frame-stream.ts";
+import { FrameDecoder } from "#core/protocol/codec.ts";
+import type { AgentFrame, CoordinatorFrame, LeaseRenewal } from "#core/protocol/frames.ts";
+import { openFrameStream } from "#ssh/frame-stream.ts";
 
 /** Creates a stream whose peer reads only when the test calls `readOne`. */
 function makeWire(): { duplex: Duplex; written: string[]; readOne: () => void } {

@@ -3,13 +3,13 @@
 import { once } from "node:events";
 import { PassThrough } from "node:stream";
 import { afterEach, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import { BandwidthLimit } from "../../src/ssh/bandwidth-limit.ts";
-import { edgeKeepAliveOf, edgeTimeoutsOf, type Gateway } from "../../src/ssh/gateway-links.ts";
-import { DialPolicy } from "../../src/ssh/dial-policy.ts";
-import { NodeLinks } from "../../src/ssh/node-links.ts";
-import { wrapChannel } from "../../src/ssh/wrap-channel.ts";
-import { FakeClock } from "../fakes/fake-clock.ts";
+import { asId } from "#core/model/ids.ts";
+import { BandwidthLimit } from "#ssh/bandwidth-limit.ts";
+import { edgeKeepAliveOf, edgeTimeoutsOf, type Gateway } from "#ssh/gateway-links.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { NodeLinks } from "#ssh/node-links.ts";
+import { wrapChannel } from "#ssh/wrap-channel.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { closeFakeHosts, type FakeHost, makeKey, startFakeHost } from "./fake-host.ts";
 
 const clusterKey = makeKey();

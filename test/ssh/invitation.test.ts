@@ -2,10 +2,10 @@
 
 import fc from "fast-check";
 import { afterEach, expect, test } from "vitest";
-import { readHostKey } from "../../src/ssh/connection.ts";
-import { createCoordinatorCalls } from "../../src/ssh/invitation/coordinator-calls.ts";
-import { type SignedRequest, signMessage, verifyMessage } from "../../src/ssh/invitation/messages.ts";
-import { decodeToken, encodeToken, type JoinToken, loginKeyOf } from "../../src/ssh/invitation/token.ts";
+import { readHostKey } from "#ssh/connection.ts";
+import { createCoordinatorCalls } from "#ssh/invitation/coordinator-calls.ts";
+import { type SignedRequest, signMessage, verifyMessage } from "#ssh/invitation/messages.ts";
+import { decodeToken, encodeToken, type JoinToken, loginKeyOf } from "#ssh/invitation/token.ts";
 import { closeFakeHosts, startFakeHost } from "./fake-host.ts";
 
 const secret = "the secret";

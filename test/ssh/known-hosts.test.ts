@@ -2,7 +2,7 @@
 
 import { createHmac } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { verifyHostKey, knownHostLinesFor, parseKnownHosts } from "../../src/ssh/config/known-hosts.ts";
+import { verifyHostKey, knownHostLinesFor, parseKnownHosts } from "#ssh/config/known-hosts.ts";
 
 describe("known hosts", () => {
   const address = { host: "web", port: 22 };

@@ -3,8 +3,8 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ensureLiveRestore } from "../../src/ssh/bootstrap/engine.ts";
-import { KilledHost } from "../fakes/killed-host.ts";
+import { ensureLiveRestore } from "#ssh/bootstrap/engine.ts";
+import { KilledHost } from "#test/fakes/killed-host.ts";
 
 const PROGRAMS = {
   docker: '#!/bin/sh\ncase $1 in info) cat "$FOLDER/state" ;; *) cat "$FOLDER/$1" ;; esac\n',

@@ -7,11 +7,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createAgent } from "ssh2";
 import { expect, onTestFinished, test } from "vitest";
-import { collectOffers } from "../../src/ssh/keys/offers.ts";
-import { connectAsUser } from "../../src/ssh/bootstrap/user-connection.ts";
-import { DialPolicy } from "../../src/ssh/dial-policy.ts";
-import { serveAsAgent } from "../../src/ssh/keys/agent-protocol.ts";
-import type { Credentials } from "../../src/ssh/target.ts";
+import { collectOffers } from "#ssh/keys/offers.ts";
+import { connectAsUser } from "#ssh/bootstrap/user-connection.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { serveAsAgent } from "#ssh/keys/agent-protocol.ts";
+import type { Credentials } from "#ssh/target.ts";
 import { makeKey, startFakeHost } from "./fake-host.ts";
 
 async function serve(credentials: Credentials): Promise<string> {

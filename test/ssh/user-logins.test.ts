@@ -6,12 +6,12 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { resolveRoute, type UserRoute } from "../../src/ssh/config/resolve.ts";
-import { socketDialer } from "../../src/ssh/dial.ts";
-import { serveAsAgent, type SigningKey } from "../../src/ssh/keys/agent-protocol.ts";
-import { Keyring } from "../../src/ssh/keys/keyring.ts";
-import { formatTarget } from "../../src/ssh/target.ts";
-import { userLoginsOf } from "../../src/ssh/user-logins.ts";
+import { resolveRoute, type UserRoute } from "#ssh/config/resolve.ts";
+import { socketDialer } from "#ssh/dial.ts";
+import { serveAsAgent, type SigningKey } from "#ssh/keys/agent-protocol.ts";
+import { Keyring } from "#ssh/keys/keyring.ts";
+import { formatTarget } from "#ssh/target.ts";
+import { userLoginsOf } from "#ssh/user-logins.ts";
 import { type FakeHost, type FakeHostOptions, startFakeHost } from "./fake-host.ts";
 
 const noAnswer = (): Promise<undefined> => Promise.resolve(undefined);

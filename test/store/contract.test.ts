@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll } from "vitest";
-import { openStore } from "../../src/store/open.ts";
-import { SimMemberStore } from "../sim/fakes/sim-member-store.ts";
-import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
-import { SeededRandom } from "../sim/kernel/seeded-random.ts";
-import { Lifetime, Scheduler } from "../sim/kernel/scheduler.ts";
+import { openStore } from "#store/open.ts";
+import { SimMemberStore } from "#test/sim/fakes/sim-member-store.ts";
+import { SimStore, StoreFile } from "#test/sim/fakes/sim-store.ts";
+import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
+import { Lifetime, Scheduler } from "#test/sim/kernel/scheduler.ts";
 import { describeStore } from "./contract.ts";
 import { describeMemberStore } from "./member-contract.ts";
 

@@ -1,8 +1,8 @@
 // Defines the test suite that every Store implementation must pass: the SQLite store and the simulator's store.
 
 import { describe, expect, test } from "vitest";
-import type { Change, EventDraft } from "../../src/core/model/records.ts";
-import type { Commit, Store } from "../../src/ports/store.ts";
+import type { Change, EventDraft } from "#core/model/records.ts";
+import type { Commit, Store } from "#ports/store.ts";
 
 /**
  * The location of a store's data. It can be opened again after a clean close, or while an earlier store is still open.

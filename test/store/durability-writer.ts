@@ -2,8 +2,8 @@
 // test: durability.test.ts starts and kills it. Usage: bun durability-writer.ts DIR [COUNT]
 
 import { writeSync } from "node:fs";
-import type { Change } from "../../src/core/model/records.ts";
-import { openStore } from "../../src/store/open.ts";
+import type { Change } from "#core/model/records.ts";
+import { openStore } from "#store/open.ts";
 
 /** The two records that every commit writes together. Their indexes must never differ. */
 export const PAIR = ["left", "right"] as const;

@@ -6,9 +6,9 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, t
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import type { Store } from "../../src/ports/store.ts";
-import { openStore } from "../../src/store/open.ts";
-import { StoreDatabase } from "../../workers/store/store-database.ts";
+import type { Store } from "#ports/store.ts";
+import { openStore } from "#store/open.ts";
+import { StoreDatabase } from "#workers/store/store-database.ts";
 import { PAIR } from "./durability-writer.ts";
 
 const WRITER = join(import.meta.dirname, "durability-writer.ts");

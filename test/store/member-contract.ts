@@ -1,10 +1,10 @@
 // Defines the tests that every PairMemberStore must pass: recording, replaying and copying the writes of a pair.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../src/core/model/ids.ts";
-import type { EventDraft } from "../../src/core/model/records.ts";
-import type { PairRecord } from "../../src/core/pair/pair-record.ts";
-import type { PairMemberStore, RecordedWrite } from "../../src/ports/pair.ts";
+import { asId } from "#core/model/ids.ts";
+import type { EventDraft } from "#core/model/records.ts";
+import type { PairRecord } from "#core/pair/pair-record.ts";
+import type { PairMemberStore, RecordedWrite } from "#ports/pair.ts";
 import { commitOf, put } from "./contract.ts";
 
 export const ROW: PairRecord = { id: "pair", term: 1, primary: asId("a"), standby: asId("b"), votes: [] };

@@ -5,11 +5,11 @@ import { copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFile
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { forceTakeover } from "../../src/coordinator/pair/offline.ts";
-import { MEMBER_FILE } from "../../src/core/pair/pair-record.ts";
-import type { PairMemberStore, RecordedWrite } from "../../src/ports/pair.ts";
-import { downgradeStore, openStore } from "../../src/store/open.ts";
-import { HISTORY_LIMIT } from "../../workers/store/store-database.ts";
+import { forceTakeover } from "#coordinator/pair/offline.ts";
+import { MEMBER_FILE } from "#core/pair/pair-record.ts";
+import type { PairMemberStore, RecordedWrite } from "#ports/pair.ts";
+import { downgradeStore, openStore } from "#store/open.ts";
+import { HISTORY_LIMIT } from "#workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
 import { ROW, textsOf } from "./member-contract.ts";
 

@@ -4,10 +4,10 @@ import { Database } from "bun:sqlite";
 import { copyFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { type Migration, MIGRATIONS } from "../../src/store/migrations.ts";
-import { downgradeStore } from "../../src/store/open.ts";
-import { savePreMigrationDatabase } from "../../workers/store/pre-migration.ts";
-import { migrate, migrateBack } from "../../workers/store/migrate.ts";
+import { type Migration, MIGRATIONS } from "#store/migrations.ts";
+import { downgradeStore } from "#store/open.ts";
+import { savePreMigrationDatabase } from "#workers/store/pre-migration.ts";
+import { migrate, migrateBack } from "#workers/store/migrate.ts";
 import { commitOf, put } from "./contract.ts";
 import { newDir, open, VERSIONS } from "./scratch-store.ts";
 

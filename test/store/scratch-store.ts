@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import type { Store } from "../../src/ports/store.ts";
-import { MIGRATIONS } from "../../src/store/migrations.ts";
-import { openStore } from "../../src/store/open.ts";
+import type { Store } from "#ports/store.ts";
+import { MIGRATIONS } from "#store/migrations.ts";
+import { openStore } from "#store/open.ts";
 
 export const VERSIONS = MIGRATIONS.map(({ version }) => version);
 

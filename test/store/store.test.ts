@@ -5,16 +5,16 @@ import { Database } from "bun:sqlite";
 import { chmodSync, copyFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import type { EventDraft } from "../../src/core/model/records.ts";
-import { MIGRATIONS } from "../../src/store/migrations.ts";
-import { openStore } from "../../src/store/open.ts";
-import { migrate } from "../../workers/store/migrate.ts";
+import type { EventDraft } from "#core/model/records.ts";
+import { MIGRATIONS } from "#store/migrations.ts";
+import { openStore } from "#store/open.ts";
+import { migrate } from "#workers/store/migrate.ts";
 import {
   CHANGES_KEPT_PER_ACTOR,
   HISTORY_LIMIT,
   DENIED_REQUEST_HISTORY_LIMIT,
   StoreDatabase,
-} from "../../workers/store/store-database.ts";
+} from "#workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
 import { newDir, open, VERSIONS } from "./scratch-store.ts";
 
@@ -192,7 +192,7 @@ describe("the SQLite store", () => {
     // Root can write despite the file mode. It gets this error only on a read-only mount, so check the message for that
     // SQLite error directly.
     if (process.getuid?.() === 0) {
-      const { storageError } = await import("../../workers/store/storage-error.ts");
+      const { storageError } = await import("#workers/store/storage-error.ts");
       const error = storageError(
         Object.assign(new Error("attempt to write a readonly database"), { code: "SQLITE_READONLY" }),
         path,

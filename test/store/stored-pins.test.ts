@@ -2,14 +2,14 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { holdersOf, nodesWith } from "../../src/core/facts/copies.ts";
-import { nextLineage } from "../../src/core/model/data-history.ts";
-import { asId } from "../../src/core/model/ids.ts";
-import type { VolumePin } from "../../src/core/model/volume-pin.ts";
-import { discard, renameNode } from "../../src/core/volumes/discard.ts";
-import { type Cause, makeCurrent } from "../../src/core/volumes/make-current.ts";
-import { observe } from "../../src/core/volumes/observe.ts";
-import { parseRecord, serializeRecord } from "../../workers/store/stored-names.ts";
+import { holdersOf, nodesWith } from "#core/facts/copies.ts";
+import { nextLineage } from "#core/model/data-history.ts";
+import { asId } from "#core/model/ids.ts";
+import type { VolumePin } from "#core/model/volume-pin.ts";
+import { discard, renameNode } from "#core/volumes/discard.ts";
+import { type Cause, makeCurrent } from "#core/volumes/make-current.ts";
+import { observe } from "#core/volumes/observe.ts";
+import { parseRecord, serializeRecord } from "#workers/store/stored-names.ts";
 
 const lineage = { generation: "g2", supersedes: ["g1"] };
 const EVERY_LIST = {

@@ -6,8 +6,8 @@ import type {
   SwarmService,
   SwarmServiceSpec,
   SwarmTask,
-} from "../../src/docker-api/swarm-types.ts";
-import type { Swarm } from "../../src/swarm-import/swarm.ts";
+} from "#docker-api/swarm-types.ts";
+import type { Swarm } from "#swarm-import/swarm.ts";
 
 export const IMAGE = `web:v1@sha256:${"a".repeat(64)}`;
 const TIME = "2026-01-01T00:00:00Z";

@@ -2,18 +2,18 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashBytes } from "../../src/cli/compose-disk.ts";
-import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
-import { secretUses } from "../../src/core/model/secret.ts";
-import type { StackSpec } from "../../src/core/model/service-spec.ts";
-import { applyChanges } from "../../src/core/model/world.ts";
-import type { SwarmContainerSpec, SwarmServiceSpec } from "../../src/docker-api/swarm-types.ts";
-import { filesOf, findRefusals, loadImported } from "../../src/swarm-import/files.ts";
-import type { Swarm } from "../../src/swarm-import/swarm.ts";
-import { type ImportedStack, translateSwarm } from "../../src/swarm-import/translate.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
-import { commandContext } from "../fakes/command-context.ts";
-import { initialState } from "../fakes/world-model.ts";
+import { hashBytes } from "#cli/compose-disk.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { secretUses } from "#core/model/secret.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import { applyChanges } from "#core/model/world.ts";
+import type { SwarmContainerSpec, SwarmServiceSpec } from "#docker-api/swarm-types.ts";
+import { filesOf, findRefusals, loadImported } from "#swarm-import/files.ts";
+import type { Swarm } from "#swarm-import/swarm.ts";
+import { type ImportedStack, translateSwarm } from "#swarm-import/translate.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { initialState } from "#test/fakes/world-model.ts";
 import { IMAGE, inStack, objectOf, swarmNetwork, swarmNode, swarmOf, swarmService } from "./example.ts";
 
 const TOOLS = { hash: hashBytes, nextRunTime: createNextRunCalculator() };

@@ -1,7 +1,7 @@
 // Tests when cron schedules fire, especially around daylight saving time changes, and the errors for invalid schedules.
 
 import { describe, expect, test } from "vitest";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 
 const nextRunTime = createNextRunCalculator();
 

@@ -1,8 +1,8 @@
 // Tests timers that are longer than `setTimeout` allows. The fake timers overflow in the same way as the real ones.
 
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { MAX_TIMEOUT_MS } from "../../src/ports/clock.ts";
-import { createSystemClock } from "../../src/system/clock.ts";
+import { MAX_TIMEOUT_MS } from "#ports/clock.ts";
+import { createSystemClock } from "#system/clock.ts";
 
 const SIXTY_DAYS_MS = 60 * 86_400_000;
 

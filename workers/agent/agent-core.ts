@@ -2,19 +2,19 @@
 // depends only on injected interfaces (ports), so that a simulator can run all of it. main.ts adds sockets, systemd and
 // metrics.
 
-import { edgeSiteOf } from "../../src/core/mesh/paths.ts";
-import { deepEqual } from "../../src/core/model/canonical.ts";
-import { reasonOf } from "../../src/core/model/errors.ts";
-import type { TaskAssignment } from "../../src/core/model/assignments.ts";
-import { isServerlessFunction } from "../../src/core/model/function.ts";
-import type { TaskStatus } from "../../src/core/model/records.ts";
-import { STATE_BACKUPS_FOLDER } from "../../src/core/model/state-backup.ts";
-import type { Welcome } from "../../src/core/protocol/frames.ts";
-import type { VoteStore } from "../../src/core/pair/vote-store.ts";
-import type { Clock } from "../../src/ports/clock.ts";
-import type { ContainerRequest } from "../../src/ports/container-engine.ts";
-import type { Log } from "../../src/ports/log.ts";
-import type { Verifier } from "../../src/ports/signer.ts";
+import { edgeSiteOf } from "#core/mesh/paths.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import { STATE_BACKUPS_FOLDER } from "#core/model/state-backup.ts";
+import type { Welcome } from "#core/protocol/frames.ts";
+import type { VoteStore } from "#core/pair/vote-store.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ContainerRequest } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
+import type { Verifier } from "#ports/signer.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
 import { TaskFence, watchdogStatus } from "./fence/task-fence.ts";

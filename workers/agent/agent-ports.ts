@@ -1,11 +1,11 @@
 // Defines the agent's dependencies (ports).
 
-import type { DataHistory } from "../../src/core/model/data-history.ts";
-import type { Welcome } from "../../src/core/protocol/frames.ts";
-import type { Hasher } from "../../src/ports/hasher.ts";
-import type { NetworkController } from "../../src/ports/node-network.ts";
-import type { Random } from "../../src/ports/random.ts";
-import type { Signer, Verifier } from "../../src/ports/signer.ts";
+import type { DataHistory } from "#core/model/data-history.ts";
+import type { Welcome } from "#core/protocol/frames.ts";
+import type { Hasher } from "#ports/hasher.ts";
+import type { NetworkController } from "#ports/node-network.ts";
+import type { Random } from "#ports/random.ts";
+import type { Signer, Verifier } from "#ports/signer.ts";
 import type { HostResources } from "./host/resource-pressure.ts";
 import type { AgentDisk } from "./state/disk.ts";
 import type { Cipher } from "./state/secret-store.ts";

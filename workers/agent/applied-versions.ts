@@ -2,11 +2,11 @@
 // and reports those versions. The coordinator relies on the reports. For example, it stops a task only after all nodes
 // have removed the task from their routes.
 
-import { type DocumentVersion, compareDocumentVersions } from "../../src/core/model/document-version.ts";
-import type { TaskId } from "../../src/core/model/ids.ts";
-import { deepEqual } from "../../src/core/model/canonical.ts";
-import type { AppliedFrame } from "../../src/core/protocol/frames.ts";
-import type { NetworkController } from "../../src/ports/node-network.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import type { AppliedFrame } from "#core/protocol/frames.ts";
+import type { NetworkController } from "#ports/node-network.ts";
 import type { RoutesStore } from "./state/routes-store.ts";
 import type { AssignmentStore } from "./state/assignment-store.ts";
 import type { RunStore } from "./state/run-store.ts";

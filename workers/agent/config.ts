@@ -3,8 +3,8 @@
 // variables.
 
 import { readFileSync } from "node:fs";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { isId } from "../../src/core/model/ids.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isId } from "#core/model/ids.ts";
 
 export type AgentPaths = {
   readonly configDir: string;

@@ -1,11 +1,11 @@
 // The entry point of the thread that loads one Compose file for the shared dashboard (src/dashboard/upload-loader.ts).
 
-import { outlineOf } from "../../src/compose/error-locations.ts";
-import { DavitError, reasonOf } from "../../src/core/model/errors.ts";
-import { loadUpload } from "../../src/dashboard/load-upload.ts";
-import type { ComposeUpload } from "../../src/dashboard/protocol.ts";
-import type { LoadReply } from "../../src/dashboard/upload-loader.ts";
-import { createNextRunCalculator } from "../../src/system/calendar.ts";
+import { outlineOf } from "#compose/error-locations.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { loadUpload } from "#dashboard/load-upload.ts";
+import type { ComposeUpload } from "#dashboard/protocol.ts";
+import type { LoadReply } from "#dashboard/upload-loader.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 
 declare const self: Worker;
 

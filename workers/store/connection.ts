@@ -2,7 +2,7 @@
 // standby coordinator, each transaction's statements are recorded with their values, so that the standby can replay them.
 
 import type { Database, Statement } from "bun:sqlite";
-import type { RecordedWrite } from "../../src/ports/pair.ts";
+import type { RecordedWrite } from "#ports/pair.ts";
 import { openDatabase } from "./open-database.ts";
 import { hasPairRecord, readDatabaseHead } from "./pair-record.ts";
 import type { ColumnValue } from "./tables.ts";

@@ -1,8 +1,8 @@
 // The entry point of the store's worker thread. Handles the requests from src/store/open.ts one at a time, in order.
 
-import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
-import type { RecordedWrite } from "../../src/ports/pair.ts";
-import type { StoreReply, StoreRequest, StoreResult } from "../../src/store/messages.ts";
+import { DavitError, DiskFullError } from "#core/model/errors.ts";
+import type { RecordedWrite } from "#ports/pair.ts";
+import type { StoreReply, StoreRequest, StoreResult } from "#store/messages.ts";
 import { deleteSmallFile, readSmallFile, testDisk, writeSmallFile } from "./member-files.ts";
 import { downgradeDatabase } from "./open-database.ts";
 import { replaceData } from "./replace-data.ts";

@@ -6,10 +6,10 @@
 import { Database } from "bun:sqlite";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { replaceFileSync } from "../../src/disk/replace-file.ts";
-import { syncPath } from "../../src/disk/sync.ts";
-import { MIGRATIONS } from "../../src/store/migrations.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { replaceFileSync } from "#disk/replace-file.ts";
+import { syncPath } from "#disk/sync.ts";
+import { MIGRATIONS } from "#store/migrations.ts";
 import { checkAppliedMigrations } from "./migrate.ts";
 
 /** A disk writes one sector atomically. */

@@ -3,8 +3,8 @@
 // different migrations, is rejected.
 
 import { Database } from "bun:sqlite";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { Migration } from "../../src/store/migrations.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Migration } from "#store/migrations.ts";
 
 const CREATE_MIGRATION_TABLE = `CREATE TABLE IF NOT EXISTS migration (
   version INTEGER PRIMARY KEY,

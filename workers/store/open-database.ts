@@ -4,8 +4,8 @@
 import { Database } from "bun:sqlite";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { DavitError } from "../../src/core/model/errors.ts";
-import { MIGRATIONS } from "../../src/store/migrations.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { MIGRATIONS } from "#store/migrations.ts";
 import { lockFile } from "./file-lock.ts";
 import { migrateBack } from "./migrate.ts";
 import { hasPairRecord, readDatabaseHead } from "./pair-record.ts";

@@ -1,7 +1,7 @@
 // Reads the single row of the `pair` table, which exists only while the cluster has a standby coordinator.
 
 import type { Database } from "bun:sqlite";
-import type { DatabaseHead, PairRecord } from "../../src/core/pair/pair-record.ts";
+import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";
 
 /** Whether this is the database of a primary or a standby. Works with every schema. */
 export function hasPairRecord(database: Database): boolean {

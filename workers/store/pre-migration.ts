@@ -4,8 +4,8 @@
 import { Database } from "bun:sqlite";
 import { readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import type { Epoch } from "../../src/core/model/lease.ts";
-import { syncPath } from "../../src/disk/sync.ts";
+import type { Epoch } from "#core/model/lease.ts";
+import { syncPath } from "#disk/sync.ts";
 import { createPrivateFile } from "./private-files.ts";
 
 /**

@@ -4,7 +4,7 @@
 
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { syncPath } from "../../src/disk/sync.ts";
+import { syncPath } from "#disk/sync.ts";
 import { lockFile } from "./file-lock.ts";
 
 /**

@@ -4,10 +4,10 @@
 
 import { renameSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { DatabaseHead, PairRecord } from "../../src/core/pair/pair-record.ts";
-import { syncPath } from "../../src/disk/sync.ts";
-import type { RecordedWrite } from "../../src/ports/pair.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";
+import { syncPath } from "#disk/sync.ts";
+import type { RecordedWrite } from "#ports/pair.ts";
 import type { Connection, RecordedStatement } from "./connection.ts";
 import { archiveReplacedDatabase, stageDatabaseCopy } from "./member-files.ts";
 import { readDatabaseHead } from "./pair-record.ts";

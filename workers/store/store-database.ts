@@ -3,21 +3,14 @@
 // Each start of the coordinator is an epoch, and only the newest epoch may commit.
 
 import { join } from "node:path";
-import { DavitError } from "../../src/core/model/errors.ts";
-import type { Epoch, EpochHistory } from "../../src/core/model/lease.ts";
-import type {
-  AuditDraft,
-  AuditEntry,
-  Change,
-  DavitEvent,
-  RecordKind,
-  RecordKinds,
-} from "../../src/core/model/records.ts";
-import { mergeDeniedRequests, type DeniedRequest } from "../../src/core/model/denied-requests.ts";
-import { RECORD_KINDS } from "../../src/core/model/world.ts";
-import type { Commit, CommitResult, Precondition } from "../../src/ports/store.ts";
-import type { DatabaseSnapshot } from "../../src/store/messages.ts";
-import { MIGRATIONS } from "../../src/store/migrations.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { AuditDraft, AuditEntry, Change, DavitEvent, RecordKind, RecordKinds } from "#core/model/records.ts";
+import { mergeDeniedRequests, type DeniedRequest } from "#core/model/denied-requests.ts";
+import { RECORD_KINDS } from "#core/model/world.ts";
+import type { Commit, CommitResult, Precondition } from "#ports/store.ts";
+import type { DatabaseSnapshot } from "#store/messages.ts";
+import { MIGRATIONS } from "#store/migrations.ts";
 import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./pre-migration.ts";
 import { adoptEpochs, readEpochHistory } from "./epochs.ts";
 import { lockFile } from "./file-lock.ts";

@@ -1,7 +1,7 @@
 // Maps each kind of record to its SQLite table and to the fields that have their own column. The whole record is also
 // stored as JSON. Pure.
 
-import type { RecordKind, RecordKinds } from "../../src/core/model/records.ts";
+import type { RecordKind, RecordKinds } from "#core/model/records.ts";
 import { serializeRecord } from "./stored-names.ts";
 
 export type ColumnValue = string | number | null;

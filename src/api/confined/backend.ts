@@ -3,33 +3,33 @@
 // other stacks itself.
 
 import type { Duplex } from "node:stream";
-import type { DeployStepView } from "../../contract/stacks.ts";
-import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
-import { withinLimits } from "../../core/commands/limits.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
+import { truncateAuditEntry, type Command } from "#core/commands/command.ts";
+import { withinLimits } from "#core/commands/limits.ts";
 import {
   checkBackupAccess,
   checkTaskAccess,
   checkVolumeAccess,
   confine,
   type Confinement,
-} from "../../core/confinement/confine.ts";
-import { splitForeignNames } from "../../core/confinement/foreign-names.ts";
+} from "#core/confinement/confine.ts";
+import { splitForeignNames } from "#core/confinement/foreign-names.ts";
 import {
   filteredError,
   type TextFilter,
   textFilter,
   withAdminNotes,
   addressFilter,
-} from "../../core/confinement/hidden-texts.ts";
-import { visibleState } from "../../core/confinement/visible-state.ts";
-import { clusterOf } from "../../core/facts/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { TaskId } from "../../core/model/ids.ts";
-import { LimitedQueue } from "../../core/model/limited-queue.ts";
-import { QueuesByKey } from "../../core/model/queues-by-key.ts";
-import type { Cluster, DavitEvent, Volume } from "../../core/model/records.ts";
-import { matchesStack } from "../../core/model/stack-name.ts";
-import type { State } from "../../core/model/world.ts";
+} from "#core/confinement/hidden-texts.ts";
+import { visibleState } from "#core/confinement/visible-state.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import { LimitedQueue } from "#core/model/limited-queue.ts";
+import { QueuesByKey } from "#core/model/queues-by-key.ts";
+import type { Cluster, DavitEvent, Volume } from "#core/model/records.ts";
+import { matchesStack } from "#core/model/stack-name.ts";
+import type { State } from "#core/model/world.ts";
 import type { Backend, EventPage, TaskLogLine } from "../backend.ts";
 import type { UsageBackend } from "../usage-backend.ts";
 import { type Refusal, REFUSED_WHOLE_CLUSTER } from "./endpoints.ts";

@@ -2,7 +2,7 @@
 // token's role is still checked for an allowed endpoint. The endpoint's handler gets the restricted backend from
 // backend.ts.
 
-import type { Api } from "../../contract/api.ts";
+import type { Api } from "#contract/api.ts";
 
 /** `reason` ends the sentence that refuses a request. `hint` says what a token for this pattern can do instead. */
 export type Refusal = { readonly reason: string; readonly hint: (pattern: string) => string };

@@ -1,11 +1,11 @@
 // Creates and caches the API handlers for each confined token. These handlers use a backend that is restricted to the
 // token's stacks.
 
-import { confinementOfScopes } from "../../auth/roles.ts";
-import type { Contract } from "../../contract/api.ts";
-import { resolveService } from "../../core/commands/resolve.ts";
-import { addressFilter, filteredError, textFilter } from "../../core/confinement/hidden-texts.ts";
-import { missingImageGrants } from "../../core/grants/missing-grants.ts";
+import { confinementOfScopes } from "#auth/roles.ts";
+import type { Contract } from "#contract/api.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { addressFilter, filteredError, textFilter } from "#core/confinement/hidden-texts.ts";
+import { missingImageGrants } from "#core/grants/missing-grants.ts";
 import type { Handlers } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";

@@ -1,10 +1,10 @@
 // Asks the nodes which logs they have, and selects the logs that a request asks for. An older agent cannot list or
 // archive logs, so its list is derived from the coordinator's task records.
 
-import { isAllowed, stackOfScopes } from "../../auth/roles.ts";
-import type { LogNote } from "../../contract/tasks.ts";
-import { isLost, isOfflineEdgeNode } from "../../core/facts/nodes.ts";
-import { isEdgeNode } from "../../core/facts/sites.ts";
+import { isAllowed, stackOfScopes } from "#auth/roles.ts";
+import type { LogNote } from "#contract/tasks.ts";
+import { isLost, isOfflineEdgeNode } from "#core/facts/nodes.ts";
+import { isEdgeNode } from "#core/facts/sites.ts";
 import {
   type LogSelection,
   needsAllNodes,
@@ -14,10 +14,10 @@ import {
   selectedTaskLogs,
   selectLogs,
   toNodeLog,
-} from "../../core/logs/select-logs.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { Node } from "../../core/model/records.ts";
+} from "#core/logs/select-logs.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Node } from "#core/model/records.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { answerWithin } from "../answer-within.ts";

@@ -7,11 +7,11 @@ import {
   type LogSelection,
   type NodeLog,
   selectedTaskLogs,
-} from "../../core/logs/select-logs.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { TaskStatus } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
+} from "#core/logs/select-logs.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 import { waitForAbort } from "../event-stream.ts";
 import type { FoundLogs } from "./find-logs.ts";
 import type { LogRequest } from "./log-request.ts";

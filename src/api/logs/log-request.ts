@@ -1,12 +1,12 @@
 // Holds the state of one log request: its filter and its connection to the client. It can also read a task's log from
 // a node and filter it on the coordinator.
 
-import type { LogLine, LogNote, LogQuery } from "../../contract/tasks.ts";
-import { isInTimeRange, toLogTime } from "../../core/logs/line-filter.ts";
-import type { NodeLog } from "../../core/logs/select-logs.ts";
-import { asId } from "../../core/model/ids.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { LineFilter } from "../../core/protocol/log-calls.ts";
+import type { LogLine, LogNote, LogQuery } from "#contract/tasks.ts";
+import { isInTimeRange, toLogTime } from "#core/logs/line-filter.ts";
+import type { NodeLog } from "#core/logs/select-logs.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Node } from "#core/model/records.ts";
+import type { LineFilter } from "#core/protocol/log-calls.ts";
 import type { LineMatcher, TaskLogLine, TaskLogOptions } from "../backend.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";

@@ -1,7 +1,7 @@
 // Handles the API endpoints for log retention. Nodes keep the logs of removed containers, up to these limits.
 
-import type * as contract from "../../contract/log-retention.ts";
-import { logRetentionOf, setLogRetention } from "../../core/commands/cluster-settings.ts";
+import type * as contract from "#contract/log-retention.ts";
+import { logRetentionOf, setLogRetention } from "#core/commands/cluster-settings.ts";
 import { type Handlers, mutate } from "../bind.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 

@@ -1,12 +1,12 @@
 // Responds to a request for logs with an event stream: first the past lines, sorted by time, and with `follow` then the
 // new ones. An unreachable node is reported as a `note` event and does not end the stream.
 
-import type { LogQuery } from "../../contract/tasks.ts";
-import { resolveService } from "../../core/commands/resolve.ts";
-import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
-import { type LogSelection, selectedTaskLogs } from "../../core/logs/select-logs.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import type { LogQuery } from "#contract/tasks.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { compilePattern, toLogTime } from "#core/logs/line-filter.ts";
+import { type LogSelection, selectedTaskLogs } from "#core/logs/select-logs.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { eventStream } from "../event-stream.ts";

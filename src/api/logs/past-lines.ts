@@ -1,14 +1,14 @@
 // Sends the past lines of the selected logs, sorted by time. Each node filters and sorts its own lines, and the
 // coordinator merges them. Older agents cannot filter, so the coordinator filters their lines.
 
-import type { LogLine } from "../../contract/tasks.ts";
-import { toLogTime } from "../../core/logs/line-filter.ts";
-import { limitToLast, mergeByTime, mergeLogs } from "../../core/logs/merge-lines.ts";
-import { type NodeLog, toNodeLog } from "../../core/logs/select-logs.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { Node } from "../../core/model/records.ts";
-import { logKey, type ReadLogsMessage } from "../../core/protocol/log-calls.ts";
+import type { LogLine } from "#contract/tasks.ts";
+import { toLogTime } from "#core/logs/line-filter.ts";
+import { limitToLast, mergeByTime, mergeLogs } from "#core/logs/merge-lines.ts";
+import { type NodeLog, toNodeLog } from "#core/logs/select-logs.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Node } from "#core/model/records.ts";
+import { logKey, type ReadLogsMessage } from "#core/protocol/log-calls.ts";
 import type { FoundLogs } from "./find-logs.ts";
 import { type LogRequest, toLogLine } from "./log-request.ts";
 

@@ -1,28 +1,28 @@
 // Builds the API's view of a volume's backups.
 
-import type { VolumeBackupView } from "../../contract/backups.ts";
-import { intendedConsistencyOf } from "../../core/backups/consistency.ts";
-import { backupOnOwnNode, restoredBackupOf } from "../../core/backups/protection.ts";
-import { missingBackupCause } from "../../core/backups/presence.ts";
-import { failureRemedy, obstacleRemedy, warningRemedy } from "../../core/commands/volumes/backup-remedies.ts";
-import { lacksRecoveryPassword } from "../../core/commands/volumes/backup-secrets.ts";
-import { describeBackupFailure } from "../../core/commands/volumes/earlier-backups-advice.ts";
-import { hasSameOriginAsLastBackup } from "../../core/backups/kept-backups.ts";
-import { repositoryCheckFailure } from "../../core/commands/volumes/repository-checks.ts";
-import { hasProtectedBackups, holdsOf, lastBackupWarnings } from "../../core/backups/holds.ts";
-import { backupSettingsErrors } from "../../core/backups/settings-errors.ts";
+import type { VolumeBackupView } from "#contract/backups.ts";
+import { intendedConsistencyOf } from "#core/backups/consistency.ts";
+import { backupOnOwnNode, restoredBackupOf } from "#core/backups/protection.ts";
+import { missingBackupCause } from "#core/backups/presence.ts";
+import { failureRemedy, obstacleRemedy, warningRemedy } from "#core/commands/volumes/backup-remedies.ts";
+import { lacksRecoveryPassword } from "#core/commands/volumes/backup-secrets.ts";
+import { describeBackupFailure } from "#core/commands/volumes/earlier-backups-advice.ts";
+import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
+import { repositoryCheckFailure } from "#core/commands/volumes/repository-checks.ts";
+import { hasProtectedBackups, holdsOf, lastBackupWarnings } from "#core/backups/holds.ts";
+import { backupSettingsErrors } from "#core/backups/settings-errors.ts";
 import {
   backupFailureCauseOf,
   newerBackupWarning,
   type PreviousBackup,
   repositoryOf,
-} from "../../core/backups/volume-backups.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { BackupRun, VolumeBackup } from "../../core/model/volume-backup.ts";
-import type { State } from "../../core/model/world.ts";
+} from "#core/backups/volume-backups.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { BackupRun, VolumeBackup } from "#core/model/volume-backup.ts";
+import type { State } from "#core/model/world.ts";
 import { toIsoTime } from "../view-helpers.ts";
-import { nodesWith, pinOf } from "../../core/facts/copies.ts";
+import { nodesWith, pinOf } from "#core/facts/copies.ts";
 
 /**
  * Builds the view of a volume's backups. Returns undefined if the volume has neither backups nor a backup

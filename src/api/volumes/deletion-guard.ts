@@ -1,14 +1,14 @@
 // Gathers the facts with which the core decides whether a request may delete data. The nodes are asked first, because a
 // node that has just failed still counts as ready for some seconds. The records are read again in the commit.
 
-import type { AcceptedRisk, VolumeSizeView } from "../../contract/volumes.ts";
-import type { Command } from "../../core/commands/command.ts";
-import { createdNodesOf, dataNodesOf } from "../../core/facts/copies.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { State, World } from "../../core/model/world.ts";
-import { checkDeletion, copiesAtRisk, type Deletion } from "../../core/volumes/check-deletion.ts";
-import { allCopies, copyRisks, type DataFacts, volumesToMeasure } from "../../core/volumes/data-risk.ts";
+import type { AcceptedRisk, VolumeSizeView } from "#contract/volumes.ts";
+import type { Command } from "#core/commands/command.ts";
+import { createdNodesOf, dataNodesOf } from "#core/facts/copies.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { State, World } from "#core/model/world.ts";
+import { checkDeletion, copiesAtRisk, type Deletion } from "#core/volumes/check-deletion.ts";
+import { allCopies, copyRisks, type DataFacts, volumesToMeasure } from "#core/volumes/data-risk.ts";
 import { answerWithin } from "../answer-within.ts";
 import type { Actor, ApiContext } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";

@@ -1,21 +1,21 @@
 // Finds the new volumes of a deployment whose name a Docker volume with files already has on a node, such as one from
 // Docker Compose. Their services get that data, instead of starting empty on another node.
 
-import { confinementOfScopes } from "../../auth/roles.ts";
-import type { Command } from "../../core/commands/command.ts";
-import { keptDataWarning } from "../../core/commands/volumes/kept-volumes.ts";
-import { volumeExists } from "../../core/facts/removed-volumes.ts";
-import { uncopyableReason } from "../../core/facts/volume-transfers.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { VolumeSpec } from "../../core/model/service-spec.ts";
+import { confinementOfScopes } from "#auth/roles.ts";
+import type { Command } from "#core/commands/command.ts";
+import { keptDataWarning } from "#core/commands/volumes/kept-volumes.ts";
+import { volumeExists } from "#core/facts/removed-volumes.ts";
+import { uncopyableReason } from "#core/facts/volume-transfers.ts";
+import type { Node } from "#core/model/records.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
 import type { Actor } from "../context.ts";
 import { answerWithin } from "../answer-within.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { observe } from "../../core/volumes/observe.ts";
-import { pinOf } from "../../core/facts/copies.ts";
-import { putPin } from "../../core/volumes/copy-list.ts";
-import { stateAfter } from "../../core/model/draft-state.ts";
+import { observe } from "#core/volumes/observe.ts";
+import { pinOf } from "#core/facts/copies.ts";
+import { putPin } from "#core/volumes/copy-list.ts";
+import { stateAfter } from "#core/model/draft-state.ts";
 
 /** For a node without whose answer the deployment goes on. */
 const ANSWER_TIMEOUT_MS = 3_000;

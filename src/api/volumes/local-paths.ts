@@ -1,24 +1,24 @@
 // Tells `davit deploy` what has become of the local files and folders that a stack mounts.
 
-import type * as contract from "../../contract/volumes.ts";
-import { unchanged } from "../../core/commands/command.ts";
-import { findByNameOrId } from "../../core/commands/resolve.ts";
-import { resolveDataSource } from "../../core/commands/volumes/volume-transfers.ts";
-import { confinedPatternsOf } from "../../core/facts/confined-stacks.ts";
-import { specOf } from "../../core/facts/current-version.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { supports, nodeSupports } from "../../core/model/features.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import { isStackName } from "../../core/model/stack-name.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
+import type * as contract from "#contract/volumes.ts";
+import { unchanged } from "#core/commands/command.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { resolveDataSource } from "#core/commands/volumes/volume-transfers.ts";
+import { confinedPatternsOf } from "#core/facts/confined-stacks.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { supports, nodeSupports } from "#core/model/features.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { isStackName } from "#core/model/stack-name.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 import { type Handlers, requireStackAccess } from "../bind.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { matchesStack } from "../../core/model/stack-name.ts";
-import { confinementOfScopes } from "../../auth/roles.ts";
-import { nodesWith, pinOf } from "../../core/facts/copies.ts";
-import { currentEditOf, isConfiguration } from "../../core/facts/sent-files.ts";
-import { withFirstDigest, listSentFiles } from "../../core/volumes/sent-listing.ts";
+import { matchesStack } from "#core/model/stack-name.ts";
+import { confinementOfScopes } from "#auth/roles.ts";
+import { nodesWith, pinOf } from "#core/facts/copies.ts";
+import { currentEditOf, isConfiguration } from "#core/facts/sent-files.ts";
+import { withFirstDigest, listSentFiles } from "#core/volumes/sent-listing.ts";
 
 const FIRST_DOCKER_WITH_SUBPATHS = 26;
 

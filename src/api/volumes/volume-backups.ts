@@ -1,14 +1,14 @@
 // Handles the API endpoints for volume backups.
 
-import { isAllowed } from "../../auth/roles.ts";
-import type * as contract from "../../contract/backups.ts";
-import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
-import type { Command } from "../../core/commands/command.ts";
-import type { IfMatch } from "../../core/commands/change-set.ts";
-import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
-import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
-import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { findByNameOrId } from "../../core/commands/resolve.ts";
+import { isAllowed } from "#auth/roles.ts";
+import type * as contract from "#contract/backups.ts";
+import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/backups.ts";
+import type { Command } from "#core/commands/command.ts";
+import type { IfMatch } from "#core/commands/change-set.ts";
+import { resolveBackupSource } from "#core/commands/volumes/backup-sources.ts";
+import { chooseReaderNode } from "#core/commands/volumes/due-backups.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
 import {
   backUpVolume,
   cancelRestore,
@@ -17,20 +17,20 @@ import {
   restoreNewVolume,
   restoreVolume,
   verifyBackup,
-} from "../../core/commands/volumes/volume-backups.ts";
+} from "#core/commands/volumes/volume-backups.ts";
 import {
   isRepositoryMissing,
   isSameSnapshot,
   missingRepositoryHint,
   backupRecordOf,
   repositoryOf,
-} from "../../core/backups/volume-backups.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { Node, Volume } from "../../core/model/records.ts";
-import type { BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
-import type { State, World } from "../../core/model/world.ts";
+} from "#core/backups/volume-backups.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Node, Volume } from "#core/model/records.ts";
+import type { BackupSource, Snapshot } from "#core/model/volume-backup.ts";
+import type { State, World } from "#core/model/world.ts";
 import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../bind.ts";
 import { REFUSED_OTHER_BACKUPS } from "../confined/endpoints.ts";

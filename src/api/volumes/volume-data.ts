@@ -1,10 +1,10 @@
 // Handles the API endpoints that export, import and move the data of a volume. Data travels as a tar archive of any
 // size and is streamed to keep memory use low.
 
-import { type Command, eventOf, outcomeOf } from "../../core/commands/command.ts";
-import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { checkRecordVersion, type IfMatch } from "../../core/commands/change-set.ts";
-import { findByNameOrId } from "../../core/commands/resolve.ts";
+import { type Command, eventOf, outcomeOf } from "#core/commands/command.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { checkRecordVersion, type IfMatch } from "#core/commands/change-set.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
 import {
   resolveDataSource,
   type ImportInput,
@@ -12,26 +12,26 @@ import {
   importVolume,
   moveVolume,
   startedTransfers,
-} from "../../core/commands/volumes/volume-transfers.ts";
-import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "../../core/commands/volumes/move-space.ts";
-import { nodeName } from "../../core/facts/nodes.ts";
-import { checkDeletesOnlyCurrentData, checkNoOtherData } from "../../core/facts/volume-replicas.ts";
-import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
-import { DavitError, isNoSpaceError, kindOf, reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
-import type { State, World } from "../../core/model/world.ts";
-import { type ArchiveContents, validateTarStream } from "../../core/protocol/tar-validation.ts";
-import type { DeletePreviousOptions } from "../../core/protocol/volume-transfer-calls.ts";
-import type * as contract from "../../contract/volumes.ts";
+} from "#core/commands/volumes/volume-transfers.ts";
+import { oldCopiesOnTarget, oldCopyError, withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
+import { nodeName } from "#core/facts/nodes.ts";
+import { checkDeletesOnlyCurrentData, checkNoOtherData } from "#core/facts/volume-replicas.ts";
+import { checkNotPaused, checkNoRestore, NO_SPACE_REASON } from "#core/facts/volume-transfers.ts";
+import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { VolumeTransfer } from "#core/model/volume-transfer.ts";
+import type { State, World } from "#core/model/world.ts";
+import { type ArchiveContents, validateTarStream } from "#core/protocol/tar-validation.ts";
+import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
+import type * as contract from "#contract/volumes.ts";
 import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import type { OpenStream } from "../open-streams.ts";
 import { volumeView } from "./volume-views.ts";
-import { recordEmptiedVolume } from "../../core/commands/volumes/backup-results.ts";
+import { recordEmptiedVolume } from "#core/commands/volumes/backup-results.ts";
 import { prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
 
 type VolumeLocation = Pick<ImportInput, "ref" | "node">;

@@ -1,29 +1,29 @@
 // Handles the API endpoints that choose which data a volume's services use. `promote` switches to the standby copy.
 // `use` switches to the outdated copy on a node. `forget` lets the services continue without the data.
 
-import type * as contract from "../../contract/volumes.ts";
-import type { IfMatch } from "../../core/commands/change-set.ts";
-import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { findByNameOrId } from "../../core/commands/resolve.ts";
-import { planEmptyStart } from "../../core/commands/volumes/empty-start.ts";
-import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume-replica.ts";
-import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
-import { nodeSupports } from "../../core/model/features.ts";
-import { volumesToSwitch } from "../../core/volumes/volume-groups.ts";
-import { importVolume, resolveImportTarget } from "../../core/commands/volumes/volume-transfers.ts";
-import { abandonVolumeData } from "../../core/commands/volumes/volumes.ts";
-import { nodeName } from "../../core/facts/nodes.ts";
-import { primaryNodeOf, volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
-import { transferOf } from "../../core/facts/volume-transfers.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { State, World } from "../../core/model/world.ts";
-import { lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
+import type * as contract from "#contract/volumes.ts";
+import type { IfMatch } from "#core/commands/change-set.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { nodeWithStaleData, useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
+import { nodeSupports } from "#core/model/features.ts";
+import { volumesToSwitch } from "#core/volumes/volume-groups.ts";
+import { importVolume, resolveImportTarget } from "#core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { nodeName } from "#core/facts/nodes.ts";
+import { primaryNodeOf, volumeReplicaOf } from "#core/facts/volume-replicas.ts";
+import { transferOf } from "#core/facts/volume-transfers.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { State, World } from "#core/model/world.ts";
+import { lostReplicaVolumes } from "#core/volume-history/reconcile-inventories.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { switchesWithField, volumeView } from "./volume-views.ts";
-import { cancelWaitingDeletions, waitingDeletionsOf } from "../../core/commands/volumes/delayed-deletions.ts";
+import { cancelWaitingDeletions, waitingDeletionsOf } from "#core/commands/volumes/delayed-deletions.ts";
 
 export function recoveryHandlers(deps: ApiDependencies) {
   const { backend } = deps;

@@ -1,8 +1,8 @@
 // Builds the API views of volumes.
 
-import { deservesBackup } from "../../core/backups/protection.ts";
-import { knownBackupTime } from "../../core/backups/volume-backups.ts";
-import { volumeExists } from "../../core/facts/removed-volumes.ts";
+import { deservesBackup } from "#core/backups/protection.ts";
+import { knownBackupTime } from "#core/backups/volume-backups.ts";
+import { volumeExists } from "#core/facts/removed-volumes.ts";
 import {
   copiesWith,
   holdersOf,
@@ -11,43 +11,43 @@ import {
   nodesWith,
   pinOf,
   tiedNodesOf,
-} from "../../core/facts/copies.ts";
+} from "#core/facts/copies.ts";
 import {
   formerServicesOf,
   runningTasksByVolume,
   servicesMounting,
   servicesWithOldTasksUsing,
-} from "../../core/facts/volume-users.ts";
-import { byName, compareBy, compareText } from "../../core/model/compare.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import { upgradeWaitReason } from "../../core/protocol/volume-operations.ts";
-import { otherVolumesToSwitch, sameMomentOf } from "../../core/volumes/volume-groups.ts";
-import { clusterOf, isNodeAway, nodeName } from "../../core/facts/nodes.ts";
-import { nonTemplateVolumes, perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
-import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
+} from "#core/facts/volume-users.ts";
+import { byName, compareBy, compareText } from "#core/model/compare.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { upgradeWaitReason } from "#core/protocol/volume-operations.ts";
+import { otherVolumesToSwitch, sameMomentOf } from "#core/volumes/volume-groups.ts";
+import { clusterOf, isNodeAway, nodeName } from "#core/facts/nodes.ts";
+import { nonTemplateVolumes, perReplicaVolumesOf } from "#core/facts/per-replica-volumes.ts";
+import { volumeBlockReason } from "#core/facts/blocked-volumes.ts";
 import {
   hasEarlierData,
   oldCopiesOf,
   oldDataNodesOf,
   volumeReplicaOf,
   writesInOldCopiesOf,
-} from "../../core/facts/volume-replicas.ts";
-import { jobsDelayingTransfer, transferOf } from "../../core/facts/volume-transfers.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
-import type { Node, Service, Volume } from "../../core/model/records.ts";
-import { findCluster, type State, type World } from "../../core/model/world.ts";
-import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+} from "#core/facts/volume-replicas.ts";
+import { jobsDelayingTransfer, transferOf } from "#core/facts/volume-transfers.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { PendingDataDeletion } from "#core/model/host-leftovers.ts";
+import type { Node, Service, Volume } from "#core/model/records.ts";
+import { findCluster, type State, type World } from "#core/model/world.ts";
+import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { answerWithin } from "../answer-within.ts";
 import { toIsoTime } from "../view-helpers.ts";
 import { volumeBackupView } from "./backup-views.ts";
-import { expiresWithPreview } from "../../core/facts/preview-volumes.ts";
-import { withSetFields } from "../../core/model/set-fields.ts";
-import { deletionBlocker, pinOfCurrentData } from "../../core/commands/volumes/delayed-deletions.ts";
-import { configurationGroupOf } from "../../core/volumes/configuration-groups.ts";
+import { expiresWithPreview } from "#core/facts/preview-volumes.ts";
+import { withSetFields } from "#core/model/set-fields.ts";
+import { deletionBlocker, pinOfCurrentData } from "#core/commands/volumes/delayed-deletions.ts";
+import { configurationGroupOf } from "#core/volumes/configuration-groups.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
 

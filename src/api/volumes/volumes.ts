@@ -1,10 +1,10 @@
 // Handles the API endpoints for volumes.
 
-import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { findByNameOrId } from "../../core/commands/resolve.ts";
-import { removeStaleData, removeVolume } from "../../core/commands/volumes/volumes.ts";
-import { copyRisks } from "../../core/volumes/data-risk.ts";
-import type * as contract from "../../contract/volumes.ts";
+import { ifUnchanged } from "#core/commands/if-match.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { copyRisks } from "#core/volumes/data-risk.ts";
+import type * as contract from "#contract/volumes.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";

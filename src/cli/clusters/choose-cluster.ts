@@ -2,8 +2,8 @@
 // are flags, environment variables, the context named in the Compose file, and `davit context use`. If a flag or
 // variable selects a different cluster than the Compose file, the command fails. Pure.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { SshFiles } from "../../ssh/config/resolve.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { SshFiles } from "#ssh/config/resolve.ts";
 import { DEFAULT_CONTEXT, type Environment, type SavedContexts } from "./saved-contexts.ts";
 
 /** The values of --host and --context. */

@@ -2,7 +2,7 @@
 // Compose file that names a cluster, and commands that need no coordinator must work without a valid context (a saved
 // cluster name).
 
-import { invariant } from "../../core/model/invariant.ts";
+import { invariant } from "#core/model/invariant.ts";
 import { chooseCluster, type Cluster, type ClusterFlags, isSameCluster } from "./choose-cluster.ts";
 import { type Environment, readContexts } from "./saved-contexts.ts";
 

@@ -1,7 +1,7 @@
 // Defines the `davit context` commands, which give names to clusters and choose among them.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { connectTo, needsToken, parseHosts } from "../connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { booleanFlag } from "../flags.ts";

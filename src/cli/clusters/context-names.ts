@@ -1,6 +1,6 @@
 // Checks the name of a new context, and whether later commands will really use it.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { DEFAULT_CONTEXT } from "./saved-contexts.ts";
 

@@ -3,9 +3,9 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { renameDurably } from "../../disk/sync.ts";
-import type { SshFiles } from "../../ssh/config/resolve.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { renameDurably } from "#disk/sync.ts";
+import type { SshFiles } from "#ssh/config/resolve.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

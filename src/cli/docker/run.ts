@@ -5,8 +5,8 @@ import { randomBytes } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";
 import { constants, homedir, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { type DockerServer, serveDockerApi } from "../../docker-api/server.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { type DockerServer, serveDockerApi } from "#docker-api/server.ts";
 import { type CliContext, printInfo, printVerbatim } from "../context.ts";
 
 /** With these variables, docker would use another server, or TLS on the socket. */

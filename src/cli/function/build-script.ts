@@ -2,7 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { readManifest } from "./packages.ts";
 import { projectFolderOf } from "./project.ts";

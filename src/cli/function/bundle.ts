@@ -3,9 +3,9 @@
 
 import { readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";
-import { textOfFile } from "../../compose/tree/disk.ts";
-import type { BundleMessage } from "../../compose/x-davit/function-files.ts";
-import type { Bundle } from "../../compose/x-davit/function.ts";
+import { textOfFile } from "#compose/tree/disk.ts";
+import type { BundleMessage } from "#compose/x-davit/function-files.ts";
+import type { Bundle } from "#compose/x-davit/function.ts";
 import {
   BUNDLE_FOLDER,
   BUNDLE_MAIN,
@@ -13,7 +13,7 @@ import {
   DENO_MEMBERS,
   MAX_BUNDLE_BYTES,
   RUNTIME_GLOBAL,
-} from "../../core/model/function.ts";
+} from "#core/model/function.ts";
 import { readDiskFile } from "../compose-disk.ts";
 import { buildWithImports, type ImportOptions, VIRTUAL_NAMESPACE } from "./imports.ts";
 import { isInPackage, withLenientImports } from "./packages-rules.ts";

@@ -3,8 +3,8 @@
 
 import { dirname, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
-import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "#core/model/function.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs.ts";
@@ -19,9 +19,9 @@ import { checkKeepsData } from "./files-deploy.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { isFolder } from "./project.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
-import type { DavitClient } from "../../client/types.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import type { DavitClient } from "#client/types.ts";
 import { findRemovedLogTarget } from "../logs/removed.ts";
 import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
 

@@ -2,10 +2,10 @@
 // Deployed variables appear without their values, because the hint may end up in the log of a CI job. Pure.
 
 import { relative, resolve } from "node:path";
-import { DATA_FOLDER } from "../../core/model/function-files.ts";
-import { RUNTIME_VARIABLES } from "../../core/model/function.ts";
-import type { ServiceSpec } from "../../core/model/service-spec.ts";
-import { quoteWord } from "../../core/model/shell-word.ts";
+import { DATA_FOLDER } from "#core/model/function-files.ts";
+import { RUNTIME_VARIABLES } from "#core/model/function.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { quoteWord } from "#core/model/shell-word.ts";
 import { type Cluster, isNamedOrRemote } from "../clusters/choose-cluster.ts";
 import { FUNCTION_FLAGS, type FunctionFlags } from "./flags.ts";
 import { type DeployedFunction, flagsOf, RUNTIME_PREFIX } from "./settings.ts";

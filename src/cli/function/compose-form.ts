@@ -1,12 +1,12 @@
 // Chooses the form of the functions of a Compose file that have no `start`. As with `davit function deploy`, a project
 // is sent as it is, unless it is deployed as a bundle: an unchanged file must replace no task.
 
-import type { DavitClient } from "../../client/types.ts";
-import type { LoadResult } from "../../compose/load.ts";
-import { FUNCTION_MEMORY_BYTES } from "../../compose/x-davit/function-defaults.ts";
-import { FILE_VARIABLES, functionHas } from "../../core/model/function-files.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
-import type { ContainerSpec } from "../../core/model/service-spec.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { LoadResult } from "#compose/load.ts";
+import { FUNCTION_MEMORY_BYTES } from "#compose/x-davit/function-defaults.ts";
+import { FILE_VARIABLES, functionHas } from "#core/model/function-files.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
+import type { ContainerSpec } from "#core/model/service-spec.ts";
 
 /** The forms of a stack's deployed functions, by their keys in the Compose file. */
 export type DeployedForms = ReadonlyMap<

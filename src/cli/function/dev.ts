@@ -5,8 +5,8 @@
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { DavitError } from "../../core/model/errors.ts";
-import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "../../core/model/function.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "#core/model/function.ts";
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";

@@ -5,8 +5,8 @@
 
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
-import type { CollectedFiles, FileRequest, FunctionProject } from "../../compose/x-davit/function-files.ts";
-import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "../../core/model/function.ts";
+import type { CollectedFiles, FileRequest, FunctionProject } from "#compose/x-davit/function-files.ts";
+import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "#core/model/function.ts";
 import { type BundleAnalysis, bundleFunction, type BundleResult, type ModulePaths, readSource } from "./bundle.ts";
 import { pitfallWarnings } from "./built/pitfalls.ts";
 import { PATH_PLACEHOLDERS, usesOwnPath, withModulePaths } from "./files-rules.ts";

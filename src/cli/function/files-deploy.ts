@@ -1,9 +1,9 @@
 // Loads a function for `davit function deploy`, and compares its files and data with those of the deployed version.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { FILE_VARIABLES, FILES_FOLDER, functionHas, WHOLE_FOLDER } from "../../core/model/function-files.ts";
-import { functionStackName } from "../../core/model/function.ts";
-import type { ContainerSpec, StackSpec } from "../../core/model/service-spec.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { FILE_VARIABLES, FILES_FOLDER, functionHas, WHOLE_FOLDER } from "#core/model/function-files.ts";
+import { functionStackName } from "#core/model/function.ts";
+import type { ContainerSpec, StackSpec } from "#core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import type { BundleResult } from "./bundle.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";

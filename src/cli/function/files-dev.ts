@@ -4,11 +4,11 @@
 
 import { chmodSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { FunctionProject } from "../../compose/x-davit/function-files.ts";
-import type { Bundle } from "../../compose/x-davit/function.ts";
-import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES } from "../../core/model/function-files.ts";
-import type { ContainerSpec } from "../../core/model/service-spec.ts";
-import type { LocalEntry } from "../../core/model/stored-folder.ts";
+import type { FunctionProject } from "#compose/x-davit/function-files.ts";
+import type { Bundle } from "#compose/x-davit/function.ts";
+import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES } from "#core/model/function-files.ts";
+import type { ContainerSpec } from "#core/model/service-spec.ts";
+import type { LocalEntry } from "#core/model/stored-folder.ts";
 import { isInPackage } from "./packages-rules.ts";
 
 type Variables = Readonly<Record<string, string>>;

@@ -1,7 +1,7 @@
 // Defines the flags for a function's files and data, and converts them to Compose keys. Pure.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { START_AUTO } from "../../core/model/function-files.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { START_AUTO } from "#core/model/function-files.ts";
 import { stringFlag } from "../flags.ts";
 
 /** Flags shared with `davit function dev`. */

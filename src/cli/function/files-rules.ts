@@ -3,7 +3,7 @@
 // bundles contain, so changing them replaces tasks at the next deployment. Pure.
 
 import { relative } from "node:path";
-import { BUNDLE_FOLDER, BUNDLE_MAIN } from "../../core/model/function.ts";
+import { BUNDLE_FOLDER, BUNDLE_MAIN } from "#core/model/function.ts";
 
 /** Hidden files, packages, and files that describe a deployment and may contain its passwords. */
 const PRIVATE_NAME =

@@ -3,7 +3,7 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { AssetDefaults } from "../../compose/x-davit/function-files.ts";
+import type { AssetDefaults } from "#compose/x-davit/function-files.ts";
 
 const SUPPORTED_VALUES: Readonly<Record<string, readonly unknown[]>> = {
   binding: ["ASSETS"],

@@ -4,18 +4,18 @@
 
 import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
-import type { CollectedFiles, FileRequest } from "../../compose/x-davit/function-files.ts";
-import { formatPathList } from "../../compose/spec/local-mounts.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
-import { DATA_LINK, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
+import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
+import { formatPathList } from "#compose/spec/local-mounts.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { FOLDER_ROOT } from "#core/model/folder-contents.ts";
+import { DATA_LINK, PACKAGES_FOLDER } from "#core/model/function-files.ts";
 import {
   type FolderLimits,
   type LocalEntry,
   MAX_STORED_FOLDER_BYTES,
   MAX_STORED_FOLDER_ENTRIES,
-} from "../../core/model/stored-folder.ts";
-import { tryRead } from "../../disk/read-file.ts";
+} from "#core/model/stored-folder.ts";
+import { tryRead } from "#disk/read-file.ts";
 import { findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";

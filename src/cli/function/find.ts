@@ -1,12 +1,12 @@
 // Finds the services that are functions (TypeScript files that davit runs as services), each with its scheduled job and
 // its URLs.
 
-import type { DavitClient } from "../../client/types.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import { functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
-import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import { functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "#core/model/function.ts";
+import { isJobMode, type StackSpec } from "#core/model/service-spec.ts";
 
 export type FunctionView = {
   /** The name given to `davit function deploy`. For a function from a Compose file, the full service name. */

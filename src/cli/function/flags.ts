@@ -2,9 +2,9 @@
 // functions from flags and from Compose files. Pure.
 
 import { basename, dirname, extname } from "node:path";
-import type { Problem } from "../../compose/tree/node.ts";
-import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
-import { FUNCTION_PORT } from "../../core/model/function.ts";
+import type { Problem } from "#compose/tree/node.ts";
+import { DavitError, type ErrorDetail } from "#core/model/errors.ts";
+import { FUNCTION_PORT } from "#core/model/function.ts";
 import { repeatableFlag, stringFlag } from "../flags.ts";
 import {
   BACKUP_FLAGS,

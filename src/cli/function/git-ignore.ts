@@ -4,7 +4,7 @@
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { readTextOrEmpty } from "../../disk/read-file.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
 
 type Rule = {
   readonly folder: string;

@@ -3,9 +3,9 @@
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
-import { formatPathList } from "../../compose/spec/local-mounts.ts";
-import type { CollectedFiles, FileRequest } from "../../compose/x-davit/function-files.ts";
-import type { LocalEntry } from "../../core/model/stored-folder.ts";
+import { formatPathList } from "#compose/spec/local-mounts.ts";
+import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
+import type { LocalEntry } from "#core/model/stored-folder.ts";
 import { BUILD_FOLDERS, HIDDEN_BUILD_FOLDER } from "./built/frameworks.ts";
 import { folderContains } from "./files-rules.ts";
 import { GitIgnore } from "./git-ignore.ts";

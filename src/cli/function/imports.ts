@@ -4,7 +4,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { RUNTIME_GLOBAL } from "../../core/model/function.ts";
+import { RUNTIME_GLOBAL } from "#core/model/function.ts";
 import { EXPRESS_VIEW_FILE, isInPackage, packageNameOf } from "./packages-rules.ts";
 import { findPackage, readManifest } from "./packages.ts";
 

@@ -3,9 +3,9 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { locationKey } from "../../compose/tree/node.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { functionStackName } from "../../core/model/function.ts";
+import { locationKey } from "#compose/tree/node.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { functionStackName } from "#core/model/function.ts";
 import { hashBytes, readDiskFile } from "../compose-disk.ts";
 import { type ComposeResult, formatProblemCount, loadWithBundles, readShellVariables } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";

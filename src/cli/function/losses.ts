@@ -1,13 +1,13 @@
 // Tells what an update with flags takes away from a deployed function. Flags replace all its settings, also those from
 // a Compose file that no flag can express. Pure.
 
-import { DROPPED_LABEL_PREFIX } from "../../core/facts/rollback-warnings.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import { FILE_VARIABLES } from "../../core/model/function-files.ts";
-import { RUNTIME_VARIABLES } from "../../core/model/function.ts";
-import type { IngressSpec } from "../../core/model/ingress.ts";
-import { deployedMode } from "../../core/model/scale.ts";
-import type { Labels, ServiceSpec, StackSpec } from "../../core/model/service-spec.ts";
+import { DROPPED_LABEL_PREFIX } from "#core/facts/rollback-warnings.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import { FILE_VARIABLES } from "#core/model/function-files.ts";
+import { RUNTIME_VARIABLES } from "#core/model/function.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import { deployedMode } from "#core/model/scale.ts";
+import type { Labels, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
 import { formatFlags } from "./complete-command.ts";
 import { type DeployedFunction, RUNTIME_PREFIX } from "./settings.ts";
 

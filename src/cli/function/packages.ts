@@ -3,7 +3,7 @@
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { type ElfArchitecture as Architecture, elfArchitectureOf } from "../../core/model/elf.ts";
+import { type ElfArchitecture as Architecture, elfArchitectureOf } from "#core/model/elf.ts";
 
 /** `folder` is the package's real path. */
 export type InstalledPackage = { readonly name: string; readonly folder: string };

@@ -3,8 +3,8 @@
 
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
-import type { BundleMessage } from "../../compose/x-davit/function-files.ts";
-import { reasonOf } from "../../core/model/errors.ts";
+import type { BundleMessage } from "#compose/x-davit/function-files.ts";
+import { reasonOf } from "#core/model/errors.ts";
 import { findWranglerFile, readWranglerFile, WRANGLER_FILES, type WranglerFile } from "./wrangler.ts";
 
 export type Project = {

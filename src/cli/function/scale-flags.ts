@@ -1,6 +1,6 @@
 // Defines the flags of `davit function deploy` for autoscaling and sleep, and converts them to `x-davit.scale`. Pure.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { stringFlag } from "../flags.ts";
 
 export const SCALE_FLAGS = {

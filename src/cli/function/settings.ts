@@ -3,11 +3,11 @@
 
 import { relative, resolve } from "node:path";
 import { z } from "@hono/zod-openapi";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { deepEqual } from "../../core/model/canonical.ts";
-import { FILE_VARIABLES, FILES_FOLDER, functionHas, PREVIOUS_FILES_FOLDER } from "../../core/model/function-files.ts";
-import { RUNTIME_VARIABLES } from "../../core/model/function.ts";
-import type { ServiceSpec } from "../../core/model/service-spec.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { FILE_VARIABLES, FILES_FOLDER, functionHas, PREVIOUS_FILES_FOLDER } from "#core/model/function-files.ts";
+import { RUNTIME_VARIABLES } from "#core/model/function.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
 import { folderContains } from "./files-rules.ts";
 import type { FunctionFlags } from "./flags.ts";
 

@@ -1,8 +1,8 @@
 // Finds what the sources of a serverless function use but the runtime lacks, so that the deployment reports it before
 // any request fails. Packages are not searched, because they test for such features first. Pure.
 
-import type { BundleMessage } from "../../compose/x-davit/function-files.ts";
-import { DENO_MEMBERS, HTTP_METHODS } from "../../core/model/function.ts";
+import type { BundleMessage } from "#compose/x-davit/function-files.ts";
+import { DENO_MEMBERS, HTTP_METHODS } from "#core/model/function.ts";
 
 /** `file` is the name for messages. */
 export type SourceText = { readonly file: string; readonly text: string };

@@ -3,18 +3,13 @@
 
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { resolve } from "node:path";
-import { parseEnvFile } from "../../compose/tree/env-file.ts";
-import type { StackProject } from "../../contract/service-spec.ts";
-import { relationOf } from "../../core/facts/stack-projects.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { FILE_VARIABLES, FILES_FOLDER, functionHas } from "../../core/model/function-files.ts";
-import {
-  functionStackName,
-  isServerlessFunction,
-  RUNTIME_VARIABLES,
-  SCHEDULED_SUFFIX,
-} from "../../core/model/function.ts";
-import type { ServiceSpec, StackSpec } from "../../core/model/service-spec.ts";
+import { parseEnvFile } from "#compose/tree/env-file.ts";
+import type { StackProject } from "#contract/service-spec.ts";
+import { relationOf } from "#core/facts/stack-projects.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { FILE_VARIABLES, FILES_FOLDER, functionHas } from "#core/model/function-files.ts";
+import { functionStackName, isServerlessFunction, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "#core/model/function.ts";
+import type { ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { findRecordedProject } from "../project/other-project.ts";

@@ -3,9 +3,9 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import type { AssetDefaults, BundleMessage } from "../../compose/x-davit/function-files.ts";
-import type { WorkerDefaults } from "../../compose/x-davit/function-worker.ts";
-import { reasonOf } from "../../core/model/errors.ts";
+import type { AssetDefaults, BundleMessage } from "#compose/x-davit/function-files.ts";
+import type { WorkerDefaults } from "#compose/x-davit/function-worker.ts";
+import { reasonOf } from "#core/model/errors.ts";
 import { readWranglerAssets } from "./files-wrangler.ts";
 
 export type WranglerFile = {

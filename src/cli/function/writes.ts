@@ -2,7 +2,7 @@
 // deployment reports it if there is none. A write that this search misses fails at run time, because the working
 // directory is read-only. Pure.
 
-import type { BundleMessage } from "../../compose/x-davit/function-files.ts";
+import type { BundleMessage } from "#compose/x-davit/function-files.ts";
 import { withoutCommentLines } from "./packages-rules.ts";
 import { messageAt, type SourceText } from "./unsupported.ts";
 

@@ -2,15 +2,15 @@
 // registry is needed. `outdated` checks whether registries have newer images for the services.
 
 import { buildCommand } from "@stricli/core";
-import type { ImageView } from "../../contract/images.ts";
-import { digestHex, shortReference } from "../../core/model/image.ts";
+import type { ImageView } from "#contract/images.ts";
+import { digestHex, shortReference } from "#core/model/image.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { stringFlag } from "../flags.ts";
 import { completeImageNames, variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge } from "../../client/units.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import { formatAge } from "#client/units.ts";
 import type { PushOptions } from "./push.ts";
 
 const STACK_FLAG = stringFlag("STACK", "limit the image to this stack (default: all stacks)");

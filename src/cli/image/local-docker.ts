@@ -2,9 +2,9 @@
 
 import { execFile, spawn } from "node:child_process";
 import { promisify } from "node:util";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { LocalImage, Push } from "../../images/receive-push.ts";
-import { type ByteStream, inLargeChunks } from "../../images/streams.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { LocalImage, Push } from "#images/receive-push.ts";
+import { type ByteStream, inLargeChunks } from "#images/streams.ts";
 import type { CliContext } from "../context.ts";
 
 /** An engine in a virtual machine can have the usual socket too, and may try for long to reach this machine. */

@@ -4,17 +4,17 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
-import type { NodeView } from "../../contract/nodes.ts";
-import { parseImageName } from "../../core/commands/images.ts";
-import { DavitError, reasonOf, rethrowAsTooOld } from "../../core/model/errors.ts";
-import { isImageName } from "../../core/model/image-name.ts";
-import { shortReference } from "../../core/model/image.ts";
-import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
-import { receivePush } from "../../images/receive-push.ts";
-import type { ByteStream } from "../../images/streams.ts";
-import { SkippedLayerError } from "../../images/unpacked-files.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import { parseImageName } from "#core/commands/images.ts";
+import { DavitError, reasonOf, rethrowAsTooOld } from "#core/model/errors.ts";
+import { isImageName } from "#core/model/image-name.ts";
+import { shortReference } from "#core/model/image.ts";
+import { type Archive, type ArchivedImage, readArchive } from "#images/read-archive.ts";
+import { receivePush } from "#images/receive-push.ts";
+import type { ByteStream } from "#images/streams.ts";
+import { SkippedLayerError } from "#images/unpacked-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 import { createLoopbackPush, inspectImage, isEngineLocal, streamDockerSave } from "./local-docker.ts";
 import { tagImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
 

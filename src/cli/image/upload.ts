@@ -1,13 +1,13 @@
 // Uploads an image to the cluster, compressed and with progress output. Sends only the data that the coordinator lacks.
 // If the connection breaks, it reconnects and resumes the upload.
 
-import type { ImageView } from "../../contract/images.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { blobsOf, type ImageBlob, type ImageContent, totalBytes } from "../../core/model/image.ts";
-import { type ByteStream, gzipped } from "../../images/streams.ts";
+import type { ImageView } from "#contract/images.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { blobsOf, type ImageBlob, type ImageContent, totalBytes } from "#core/model/image.ts";
+import { type ByteStream, gzipped } from "#images/streams.ts";
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { LiveLines } from "../render/live.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 
 /** Compression level, the same as in `docker push`. */
 const GZIP_LEVEL = 6;

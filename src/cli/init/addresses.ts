@@ -2,11 +2,11 @@
 // anything. The address that the user has given may be open only to the user's machine, and a private network is
 // usually quicker and free of charge. An address counts only if it shows the host key that the user's machine has seen.
 
-import type { ErrorDetail } from "../../core/model/errors.ts";
-import { parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
-import type { SshAddress } from "../../core/model/records.ts";
-import { privateAddressesOf } from "../../ssh/bootstrap/own-address.ts";
-import { formatAddress, isLoopback } from "../../ssh/target.ts";
+import type { ErrorDetail } from "#core/model/errors.ts";
+import { parseMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import type { SshAddress } from "#core/model/records.ts";
+import { privateAddressesOf } from "#ssh/bootstrap/own-address.ts";
+import { formatAddress, isLoopback } from "#ssh/target.ts";
 import { type Host, nodeOf, type Plan } from "./plan.ts";
 import type { Probes, SshPath } from "./probes.ts";
 

@@ -2,19 +2,19 @@
 // that one question can cover the keys and the plan. Such a login gives away no secret; a sudo password waits for the key.
 
 import { lookup } from "node:dns/promises";
-import { createClient } from "../../client/client.ts";
-import type { JoinRequest } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { gatherFacts } from "../../ssh/bootstrap/preflight.ts";
-import { openRootShell, type RootShell } from "../../ssh/bootstrap/user-connection.ts";
-import { formatKnownHostsLine, parseKnownHosts, verifyHostKey } from "../../ssh/config/known-hosts.ts";
-import { placesForHostKeys, type ResolveOptions, resolveRoute, resolveTarget } from "../../ssh/config/resolve.ts";
-import type { Connection } from "../../ssh/connection.ts";
-import { socketDialer } from "../../ssh/dial.ts";
-import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
-import { formatAddress } from "../../ssh/target.ts";
-import { userLoginsOf } from "../../ssh/user-logins.ts";
+import { createClient } from "#client/client.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { gatherFacts } from "#ssh/bootstrap/preflight.ts";
+import { openRootShell, type RootShell } from "#ssh/bootstrap/user-connection.ts";
+import { formatKnownHostsLine, parseKnownHosts, verifyHostKey } from "#ssh/config/known-hosts.ts";
+import { placesForHostKeys, type ResolveOptions, resolveRoute, resolveTarget } from "#ssh/config/resolve.ts";
+import type { Connection } from "#ssh/connection.ts";
+import { socketDialer } from "#ssh/dial.ts";
+import { fingerprintOfKeyLine } from "#ssh/host-keys.ts";
+import { formatAddress } from "#ssh/target.ts";
+import { userLoginsOf } from "#ssh/user-logins.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { confirmHostKeys } from "../node/host-keys.ts";
 import type { JoinPrompts } from "../node/join-prompts.ts";
@@ -23,9 +23,9 @@ import { findRemoteSocket } from "../remote-socket.ts";
 import { readStandby } from "../standby/settle.ts";
 import { DATA_DIR, OPTIONS_FILE, parseServiceOptions } from "../system/unit.ts";
 import type { FoundCluster, Host, KeyToSave } from "./plan.ts";
-import { waitingForRateLimit } from "../../ports/rate-limit.ts";
-import { waitForCloudInit } from "../../ssh/bootstrap/cloud-init.ts";
-import { isPrivateIpv4 } from "../../core/model/ip-address.ts";
+import { waitingForRateLimit } from "#ports/rate-limit.ts";
+import { waitForCloudInit } from "#ssh/bootstrap/cloud-init.ts";
+import { isPrivateIpv4 } from "#core/model/ip-address.ts";
 
 /** How long a coordinator may take to answer. It may be starting, or taking over. */
 const ANSWER_TIMEOUT_MS = 15_000;

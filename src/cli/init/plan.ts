@@ -1,21 +1,21 @@
 // Decides what `davit init` still has to do on the hosts, and finds all that stands in its way. Pure.
 
-import type { NodeView } from "../../contract/nodes.ts";
-import type { StandbyView } from "../../contract/standby.ts";
-import { nodeNameOfHost } from "../../core/commands/add-node.ts";
-import type { ErrorDetail } from "../../core/model/errors.ts";
-import { DEFAULT_MESH_PORT, DEFAULT_POOL, type SshAddress } from "../../core/model/records.ts";
-import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import { checkPreflight } from "../../ssh/bootstrap/check-preflight.ts";
-import type { HostFacts } from "../../ssh/bootstrap/facts.ts";
-import { parseNodeFile } from "../../ssh/bootstrap/node-file.ts";
-import { formatAddress, type SshTarget } from "../../ssh/target.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { nodeNameOfHost } from "#core/commands/add-node.ts";
+import type { ErrorDetail } from "#core/model/errors.ts";
+import { DEFAULT_MESH_PORT, DEFAULT_POOL, type SshAddress } from "#core/model/records.ts";
+import { type Architecture, architectureOf } from "#ssh/bootstrap/architecture.ts";
+import { checkPreflight } from "#ssh/bootstrap/check-preflight.ts";
+import type { HostFacts } from "#ssh/bootstrap/facts.ts";
+import { parseNodeFile } from "#ssh/bootstrap/node-file.ts";
+import { formatAddress, type SshTarget } from "#ssh/target.ts";
 import type { NewHostKey } from "../node/host-keys.ts";
 import { hasAddress } from "../node/replace.ts";
 import { sudoHint } from "../remote-socket.ts";
 import { STORED_OPTIONS, type UpFlags } from "../system/unit.ts";
-import type { Finding } from "../../ssh/bootstrap/findings.ts";
-import type { MeshSettings } from "../../ssh/bootstrap/network-plan.ts";
+import type { Finding } from "#ssh/bootstrap/findings.ts";
+import type { MeshSettings } from "#ssh/bootstrap/network-plan.ts";
 
 /** `file` is the known_hosts file that gets the key. */
 export type KeyToSave = NewHostKey & { readonly file: string };

@@ -1,10 +1,10 @@
 // Tests the paths between hosts from the hosts themselves, with programs that they have before davit installs anything.
 
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { scriptArgv } from "../../ssh/script.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { scriptArgv } from "#ssh/script.ts";
 import exchangeUdpScript from "./exchange-udp.pl" with { type: "text" };
 import scanKeysScript from "./scan-keys.sh" with { type: "text" };
-import type { SshServer } from "../../ssh/target.ts";
+import type { SshServer } from "#ssh/target.ts";
 
 /** Long enough for the programs on all hosts to start. */
 const UDP_TIMEOUT_S = 8;

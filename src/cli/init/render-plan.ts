@@ -1,6 +1,6 @@
 // Shows the plan of `davit init`, before its one question. Pure.
 
-import { formatAddress } from "../../ssh/target.ts";
+import { formatAddress } from "#ssh/target.ts";
 import { renderTable } from "../render/table.ts";
 import { type Host, newKeysOf, nodeNameOf, nodeOf, type Plan } from "./plan.ts";
 

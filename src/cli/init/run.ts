@@ -2,9 +2,9 @@
 
 import { resolve } from "node:path";
 import packageJson from "../../../package.json" with { type: "json" };
-import { DavitError } from "../../core/model/errors.ts";
-import { describeRecoveryKey } from "../../core/model/state-backup.ts";
-import { resolveOptionsOf, type SshFiles } from "../../ssh/config/resolve.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { describeRecoveryKey } from "#core/model/state-backup.ts";
+import { resolveOptionsOf, type SshFiles } from "#ssh/config/resolve.ts";
 import { ClusterSelection } from "../clusters/cluster-selection.ts";
 import { checkContextName, warnIfEnvOverridesContext } from "../clusters/context-names.ts";
 import { DEFAULT_CONTEXT, readContexts } from "../clusters/saved-contexts.ts";
@@ -33,9 +33,9 @@ import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys
 import { type AddressChoice, chooseAddresses } from "./addresses.ts";
 import { HOST_PROBES } from "./probes.ts";
 import { renderPlan } from "./render-plan.ts";
-import { udpPortOf } from "../../ssh/bootstrap/network-plan.ts";
+import { udpPortOf } from "#ssh/bootstrap/network-plan.ts";
 import { sanitize } from "../render/sanitize.ts";
-import { ingressChoiceOf } from "../../core/model/ingress-label.ts";
+import { ingressChoiceOf } from "#core/model/ingress-label.ts";
 import { tableWidth } from "../render/table.ts";
 import { checkUpFlags, mergeFlags, CLUSTER_OPTION_FLAGS, type InstallFlags } from "../system/up-flags.ts";
 import { readSudoPassword, type SshFlags } from "../node/ssh-flags.ts";

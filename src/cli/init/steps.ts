@@ -1,15 +1,15 @@
 // The steps of `davit init`. Each calls the code of another command: install, node add, node check and standby add.
 // The coordinator may still be working for an interrupted run, so the steps wait for that.
 
-import type { PeerCheckView } from "../../contract/nodes.ts";
-import { legacyErrorKind } from "../../core/facts/legacy-texts.ts";
-import { DavitError, kindOf, reasonOf } from "../../core/model/errors.ts";
-import { invariant } from "../../core/model/invariant.ts";
-import { ensureBinary } from "../../ssh/bootstrap/agent.ts";
-import { type Architecture, architectureOfHost } from "../../ssh/bootstrap/architecture.ts";
-import { compressBinary, type CompressibleBinary, hashOfFile } from "../../ssh/bootstrap/binary.ts";
-import { createStepRunner } from "../../ssh/bootstrap/steps.ts";
-import { AGENT_BINARY } from "../../ssh/paths.ts";
+import type { PeerCheckView } from "#contract/nodes.ts";
+import { legacyErrorKind } from "#core/facts/legacy-texts.ts";
+import { DavitError, kindOf, reasonOf } from "#core/model/errors.ts";
+import { invariant } from "#core/model/invariant.ts";
+import { ensureBinary } from "#ssh/bootstrap/agent.ts";
+import { type Architecture, architectureOfHost } from "#ssh/bootstrap/architecture.ts";
+import { compressBinary, type CompressibleBinary, hashOfFile } from "#ssh/bootstrap/binary.ts";
+import { createStepRunner } from "#ssh/bootstrap/steps.ts";
+import { AGENT_BINARY } from "#ssh/paths.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { detailsOf, describeJoinedNodes, joinHosts } from "../node/join-hosts.ts";
 import { checkPair, findingOf } from "../node/check-pair.ts";

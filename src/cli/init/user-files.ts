@@ -3,10 +3,10 @@
 
 import { appendFileSync, mkdirSync } from "node:fs";
 import { dirname } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { type ResolvedTarget, resolveOptionsOf, resolveTarget, type SshFiles } from "../../ssh/config/resolve.ts";
-import { readFileOrEmpty } from "../../ssh/local-file.ts";
-import { formatAddress } from "../../ssh/target.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { type ResolvedTarget, resolveOptionsOf, resolveTarget, type SshFiles } from "#ssh/config/resolve.ts";
+import { readFileOrEmpty } from "#ssh/local-file.ts";
+import { formatAddress } from "#ssh/target.ts";
 import {
   DEFAULT_CONTEXT,
   type Environment,
@@ -16,8 +16,8 @@ import {
 } from "../clusters/saved-contexts.ts";
 import { hasLocalCoordinator, parseHosts } from "../connect.ts";
 import { type Host, type KeyToSave, nodeOf, type Plan } from "./plan.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import { parseKnownHosts, verifyHostKey } from "../../ssh/config/known-hosts.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { parseKnownHosts, verifyHostKey } from "#ssh/config/known-hosts.ts";
 import { hasAddress } from "../node/replace.ts";
 
 export function saveHostKeys(keys: readonly KeyToSave[]): void {

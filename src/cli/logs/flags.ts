@@ -1,10 +1,10 @@
 // Defines the flags of the commands that show logs, and converts them to the API's query.
 
-import type { LogQuery } from "../../client/types.ts";
-import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { parseDurationMs } from "../../core/model/duration.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import type { LogQuery } from "#client/types.ts";
+import { compilePattern, toLogTime } from "#core/logs/line-filter.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { booleanFlag, parsedFlag } from "../flags.ts";
 import { parseLocalTimeMs } from "../times.ts";
 

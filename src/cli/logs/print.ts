@@ -1,8 +1,8 @@
 // Prints a log stream. Container output keeps only its colours and styles on a terminal, and is unchanged in a file or
 // a pipe. All other text is sanitised. Notes, such as the name of an unreachable node, go to standard error.
 
-import type { DavitClient, LogQuery } from "../../client/types.ts";
-import type { LogLine, LogMessage } from "../../contract/tasks.ts";
+import type { DavitClient, LogQuery } from "#client/types.ts";
+import type { LogLine, LogMessage } from "#contract/tasks.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { createColorizer } from "../render/color.ts";
 import { sanitize, sanitizeKeepingStyles, toSafeJson } from "../render/sanitize.ts";

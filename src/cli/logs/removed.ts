@@ -1,7 +1,7 @@
 // Finds the logs of services, stacks and tasks that the coordinator has deleted. Only the nodes still know their names.
 
-import type { DavitClient } from "../../client/types.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { DavitClient } from "#client/types.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /** Parameters of `GET /v1/logs`. */
 export type LogTarget = { readonly stack?: string; readonly services?: string; readonly task?: string };

@@ -1,12 +1,12 @@
 // Defines `davit log-retention`, which shows and changes how long nodes keep the logs of removed containers.
 
 import { buildCommand } from "@stricli/core";
-import { parseBytes } from "../../compose/spec/values.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { isRetentionEnabled, type LogRetention } from "../../core/model/log-retention.ts";
+import { parseBytes } from "#compose/spec/values.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isRetentionEnabled, type LogRetention } from "#core/model/log-retention.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "../context.ts";
-import { parseDurationMs } from "../../core/model/duration.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 import { parsedFlag } from "../flags.ts";
 
 /** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */

@@ -2,8 +2,8 @@
 // command that shows the linked page. Pure.
 
 import type { Application } from "@stricli/core";
-import { closestMatch } from "../../core/model/closest-match.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { closestMatch } from "#core/model/closest-match.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { CliContext } from "../context.ts";
 import { renderHelp } from "../help.ts";
 import { PAGES } from "./pages.ts";

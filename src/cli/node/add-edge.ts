@@ -2,24 +2,24 @@
 // `davit node invite` and `davit join`: it runs the steps over its own SSH connection to the device, uploads the binary,
 // and carries the device's requests to a gateway.
 
-import type { DavitClient } from "../../client/types.ts";
-import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.ts";
-import { nodeNameOfHost } from "../../core/commands/add-node.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { ensureBinary } from "../../ssh/bootstrap/agent.ts";
-import { type Architecture, architectureOfHost } from "../../ssh/bootstrap/architecture.ts";
-import { compressBinary, type CompressibleBinary, hashOfFile } from "../../ssh/bootstrap/binary.ts";
-import { parseNodeFile } from "../../ssh/bootstrap/node-file.ts";
-import { createStepRunner } from "../../ssh/bootstrap/steps.ts";
-import { connectStep, openRootShell } from "../../ssh/bootstrap/user-connection.ts";
-import type { UserRoute } from "../../ssh/config/resolve.ts";
-import type { AskPassphrase } from "../../ssh/keys/keyring.ts";
-import { userLoginsOf } from "../../ssh/user-logins.ts";
-import { createCoordinatorCalls } from "../../ssh/invitation/coordinator-calls.ts";
-import { joinDevice } from "../../ssh/invitation/join-device.ts";
-import { decodeToken } from "../../ssh/invitation/token.ts";
-import { NODE_FILE } from "../../ssh/paths.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { JoinProgress, JoinRequest, NodeView } from "#contract/nodes.ts";
+import { nodeNameOfHost } from "#core/commands/add-node.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { ensureBinary } from "#ssh/bootstrap/agent.ts";
+import { type Architecture, architectureOfHost } from "#ssh/bootstrap/architecture.ts";
+import { compressBinary, type CompressibleBinary, hashOfFile } from "#ssh/bootstrap/binary.ts";
+import { parseNodeFile } from "#ssh/bootstrap/node-file.ts";
+import { createStepRunner } from "#ssh/bootstrap/steps.ts";
+import { connectStep, openRootShell } from "#ssh/bootstrap/user-connection.ts";
+import type { UserRoute } from "#ssh/config/resolve.ts";
+import type { AskPassphrase } from "#ssh/keys/keyring.ts";
+import { userLoginsOf } from "#ssh/user-logins.ts";
+import { createCoordinatorCalls } from "#ssh/invitation/coordinator-calls.ts";
+import { joinDevice } from "#ssh/invitation/join-device.ts";
+import { decodeToken } from "#ssh/invitation/token.ts";
+import { NODE_FILE } from "#ssh/paths.ts";
 import { type CliContext, delay } from "../context.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 

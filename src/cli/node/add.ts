@@ -1,7 +1,7 @@
 // Defines `davit node add`, which joins hosts to the cluster.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printResult, printJson } from "../context.ts";
 import { booleanFlag, repeatableFlag, stringFlag } from "../flags.ts";
 import { isDetached } from "../poll.ts";

@@ -1,10 +1,10 @@
 // Finds bound volumes, which are volumes whose data is on only one node. The services that use them stop when that node
 // is drained or removed.
 
-import { leavingAdvice, placeOf } from "../../core/facts/task-data.ts";
-import type { NodeView } from "../../contract/nodes.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import { leavingAdvice, placeOf } from "#core/facts/task-data.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { warnOfUnmountedVolumes } from "../stack/unmounted-volumes.ts";
 import { warnOfHostFolders } from "../volume/node-change-warnings.ts";

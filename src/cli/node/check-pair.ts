@@ -1,7 +1,7 @@
 // Tests the mesh between two nodes, and says what is wrong with it.
 
-import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
-import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
+import type { NodeView, PeerCheckView } from "#contract/nodes.ts";
+import { DavitError, type ErrorDetail } from "#core/model/errors.ts";
 
 /**
  * Checks one pair of nodes. An unreachable node is reported as a failed check, so that the other pairs are still

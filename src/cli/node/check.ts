@@ -2,8 +2,8 @@
 // explains the problems it finds.
 
 import { buildCommand } from "@stricli/core";
-import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { NodeView, PeerCheckView } from "#contract/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { booleanFlag } from "../flags.ts";

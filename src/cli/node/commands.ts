@@ -1,21 +1,21 @@
 // Defines the short `davit node` commands. `add`, `check`, `drain`, `rm` and `update` have their own files.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "../../client/client.ts";
-import type { JoiningHostView, NodeView, OpenInvitationView, RemovedNodeView } from "../../contract/nodes.ts";
-import { protocolOf } from "../../core/model/features.ts";
-import { conditionLabels } from "../../core/model/node-conditions.ts";
-import type { VersionView } from "../../contract/system.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { Availability } from "../../core/model/records.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { JoiningHostView, NodeView, OpenInvitationView, RemovedNodeView } from "#contract/nodes.ts";
+import { protocolOf } from "#core/model/features.ts";
+import { conditionLabels } from "#core/model/node-conditions.ts";
+import type { VersionView } from "#contract/system.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Availability } from "#core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { parseLabelChanges } from "../labels.ts";
 import { completeNodeNames, NODE_REF, variadicRefArgument } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge, formatDuration } from "../../client/units.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import { formatAge, formatDuration } from "#client/units.ts";
 import { nodeAdd } from "./add.ts";
 import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";

@@ -3,9 +3,9 @@
 // volumes and the backups on the node.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
-import type { NodeView } from "../../contract/nodes.ts";
-import type { TaskView } from "../../contract/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { parseDuration } from "../durations.ts";
 import { booleanFlag, parsedFlag } from "../flags.ts";

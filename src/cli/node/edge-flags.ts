@@ -1,9 +1,9 @@
 // Defines the flags for the settings of edge nodes, which `davit node update` and `davit site update` share.
 
-import type { NodePatch, NodeView } from "../../contract/nodes.ts";
-import { formatBandwidth, parseBandwidth } from "../../core/model/bandwidth.ts";
+import type { NodePatch, NodeView } from "#contract/nodes.ts";
+import { formatBandwidth, parseBandwidth } from "#core/model/bandwidth.ts";
 import { parseDuration } from "../durations.ts";
-import { formatDuration } from "../../client/units.ts";
+import { formatDuration } from "#client/units.ts";
 import { stringFlag } from "../flags.ts";
 
 export type LinkFlags = { readonly lease?: string; readonly bandwidth?: string };

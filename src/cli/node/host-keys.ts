@@ -1,10 +1,10 @@
 // Asks the user to accept unknown SSH host keys. When several hosts join, their keys arrive at different times. The
 // keys are collected until every host has presented its key or failed, so that the user is asked only once.
 
-import type { JoinRequest } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { parseKnownHosts } from "../../ssh/config/known-hosts.ts";
-import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { parseKnownHosts } from "#ssh/config/known-hosts.ts";
+import { fingerprintOfKeyLine } from "#ssh/host-keys.ts";
 import { askYesNo, type CliContext } from "../context.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
 

@@ -1,12 +1,12 @@
 // Joins hosts to the cluster over SSH, in parallel, and shows each step. The CLI reads the user's SSH files, because
 // they are on this machine; the coordinator performs the join, except that of an edge node.
 
-import type { DavitClient } from "../../client/types.ts";
-import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.ts";
-import { DavitError, type ErrorDetail, reasonOf } from "../../core/model/errors.ts";
-import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { LockedKey, ResolvedTarget, SshFiles } from "../../ssh/config/resolve.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { JoinProgress, JoinRequest, NodeView } from "#contract/nodes.ts";
+import { DavitError, type ErrorDetail, reasonOf } from "#core/model/errors.ts";
+import { type MeshEndpoint, parseMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { LockedKey, ResolvedTarget, SshFiles } from "#ssh/config/resolve.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { parseLabels } from "../labels.ts";
@@ -23,9 +23,9 @@ import {
   withoutHostKeys,
 } from "./replace.ts";
 import { UserKeys } from "./user-keys.ts";
-import { isLoopback, type SshServer } from "../../ssh/target.ts";
+import { isLoopback, type SshServer } from "#ssh/target.ts";
 import { atServer, joinAtAnyAddress } from "./private-address.ts";
-import { isPrivateIpv4 } from "../../core/model/ip-address.ts";
+import { isPrivateIpv4 } from "#core/model/ip-address.ts";
 import type { SshFlags } from "./ssh-flags.ts";
 
 export type JoinFlags = Omit<SshFlags, "sudoPasswordStdin"> & {
@@ -217,7 +217,7 @@ async function attemptJoin(
   request: JoinRequest,
   report: (progress: JoinProgress) => void,
 ): Promise<NodeView> {
-  const { resolveOptionsOf, resolveRoute } = await import("../../ssh/config/resolve.ts");
+  const { resolveOptionsOf, resolveRoute } = await import("#ssh/config/resolve.ts");
   const route = resolveRoute(target, resolveOptionsOf(context.env, sshFilesOf(flags)));
   const { askPassphrase } = prompts;
   if (flags.edge) {
@@ -227,7 +227,7 @@ async function attemptJoin(
   const join = (attempt: JoinRequest): Promise<NodeView> =>
     userKeys.use(attempt, async (login) => (await context.client()).join(login, report, signal), route);
   if (context.isCoordinatorLocal()) return await join(request);
-  const { userLoginsOf } = await import("../../ssh/user-logins.ts");
+  const { userLoginsOf } = await import("#ssh/user-logins.ts");
   return await joinAtAnyAddress(request, join, () => {
     report({ step: "connect", state: "started", message: "look for a private address", elapsedMs: 0 });
     return userLoginsOf(context.env).connect(route, { ...request, askPassphrase });
@@ -240,7 +240,7 @@ function reportExistingMember({ printer }: JoinJob, target: string, node: NodeVi
 }
 
 async function resolveSshTarget({ context, flags }: JoinJob, target: string): Promise<ResolvedTarget> {
-  const { resolveOptionsOf, resolveTarget } = await import("../../ssh/config/resolve.ts");
+  const { resolveOptionsOf, resolveTarget } = await import("#ssh/config/resolve.ts");
   return resolveTarget(target, resolveOptionsOf(context.env, sshFilesOf(flags)));
 }
 

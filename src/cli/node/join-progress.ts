@@ -2,12 +2,12 @@
 // the finished ones. Otherwise it prints one line per finished step, and a periodic line for slow steps.
 // Without `showsAllSteps`, a host has one line on a terminal, and routine results are not printed.
 
-import type { JoinProgress } from "../../contract/nodes.ts";
+import type { JoinProgress } from "#contract/nodes.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { sanitize } from "../render/sanitize.ts";
 import { type Colorize, createColorizer } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
-import { formatDuration } from "../../client/units.ts";
+import { formatDuration } from "#client/units.ts";
 import { type StatusLine, terminalLines } from "../render/status-lines.ts";
 
 /** A step's duration is printed only if the step took at least this long. */

@@ -2,11 +2,11 @@
 // over a host of another cluster. Shows one prompt at a time, even when several hosts join at once. An unlocked key is
 // reused for the other hosts.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { JoinRequest } from "../../contract/nodes.ts";
-import type { LockedKey } from "../../ssh/config/resolve.ts";
-import type { AskPassphrase } from "../../ssh/keys/keyring.ts";
-import { SerialQueue } from "../../core/model/serial-queue.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
+import type { LockedKey } from "#ssh/config/resolve.ts";
+import type { AskPassphrase } from "#ssh/keys/keyring.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import type { JoinProgressPrinter } from "./join-progress.ts";
 
@@ -59,7 +59,7 @@ export class JoinPrompts {
 
   /** Adds the keys that the user unlocks to the request. Returns undefined if no key was added. */
   async #addUnlockedKeys(request: JoinRequest, lockedKeys: readonly LockedKey[]): Promise<JoinRequest | undefined> {
-    const { keyring } = (await import("../../ssh/user-logins.ts")).userLoginsOf(this.#context.env);
+    const { keyring } = (await import("#ssh/user-logins.ts")).userLoginsOf(this.#context.env);
     const newKeys: string[] = [];
     for (const key of lockedKeys) {
       const privateKey = await keyring.unlock(key, this.askPassphrase);
@@ -71,7 +71,7 @@ export class JoinPrompts {
   readonly askPassphrase: AskPassphrase = (question, complaint) =>
     this.runExclusive(async () => {
       if (!this.#context.canPrompt)
-        return await (await import("../../ssh/keys/keyring.ts")).askOnTerminal(question, complaint);
+        return await (await import("#ssh/keys/keyring.ts")).askOnTerminal(question, complaint);
       if (complaint !== undefined) printInfo(this.#context, complaint);
       return await this.#context.prompt(question, { hidden: true });
     });

@@ -2,7 +2,7 @@
 // on that device.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, delay, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { singleRefArgument } from "../refs.ts";
@@ -66,7 +66,7 @@ export const join = buildCommand<{ readonly takeOver: boolean }, [string], CliCo
 });
 
 async function joinCluster(this: CliContext, flags: { readonly takeOver: boolean }, text: string): Promise<void> {
-  const { decodeToken } = await import("../../ssh/invitation/token.ts");
+  const { decodeToken } = await import("#ssh/invitation/token.ts");
   const token = decodeToken(text === "-" ? await this.readStdin() : text);
   if (process.getuid?.() !== 0)
     throw new DavitError("forbidden", "davit join needs root", { hint: "run sudo davit join TOKEN" });
@@ -74,12 +74,12 @@ async function joinCluster(this: CliContext, flags: { readonly takeOver: boolean
     throw new DavitError("not_supported", "cannot join: this is not a built binary, so it cannot become the agent", {
       hint: "build it (npm run build), then run dist/davit-linux-… join",
     });
-  const { joinDevice } = await import("../../ssh/invitation/join-device.ts");
-  const { createCoordinatorCalls } = await import("../../ssh/invitation/coordinator-calls.ts");
-  const { ensureBinaryFromFile } = await import("../../ssh/bootstrap/agent.ts");
-  const { hashOfFile } = await import("../../ssh/bootstrap/binary.ts");
-  const { readHostKey } = await import("../../ssh/connection.ts");
-  const { LOCAL_SHELL } = await import("../../ssh/local-shell.ts");
+  const { joinDevice } = await import("#ssh/invitation/join-device.ts");
+  const { createCoordinatorCalls } = await import("#ssh/invitation/coordinator-calls.ts");
+  const { ensureBinaryFromFile } = await import("#ssh/bootstrap/agent.ts");
+  const { hashOfFile } = await import("#ssh/bootstrap/binary.ts");
+  const { readHostKey } = await import("#ssh/connection.ts");
+  const { LOCAL_SHELL } = await import("#ssh/local-shell.ts");
   const timers = { nowMs: this.nowMs, sleep: (delayMs: number) => delay(this, delayMs) };
   const printer = new JoinProgressPrinter(this);
   try {

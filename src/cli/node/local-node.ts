@@ -4,15 +4,15 @@
 import { existsSync, readFileSync } from "node:fs";
 import { createConnection } from "node:net";
 import { dirname } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import {
   type LocalStatus,
   STATUS_SOCKET_NAME,
   USE_VOLUME_SOCKET_NAME,
   type WaitingVolume,
-} from "../../core/protocol/local-status.ts";
-import { parseNodeFile } from "../../ssh/bootstrap/node-file.ts";
-import { NODE_FILE, RUNTIME_DIR } from "../../ssh/paths.ts";
+} from "#core/protocol/local-status.ts";
+import { parseNodeFile } from "#ssh/bootstrap/node-file.ts";
+import { NODE_FILE, RUNTIME_DIR } from "#ssh/paths.ts";
 import { type CliContext, printInfo, printJson, printResult } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 

@@ -1,11 +1,11 @@
 // Lets the coordinator join a host at a private address, when the given one is open only to the user's machine. The host
 // must show the same host key there.
 
-import type { JoinRequest } from "../../contract/nodes.ts";
-import { kindOf } from "../../core/model/errors.ts";
-import { formatKnownHostsLine } from "../../ssh/config/known-hosts.ts";
-import type { Connection } from "../../ssh/connection.ts";
-import { formatAddress, type SshServer } from "../../ssh/target.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
+import { kindOf } from "#core/model/errors.ts";
+import { formatKnownHostsLine } from "#ssh/config/known-hosts.ts";
+import type { Connection } from "#ssh/connection.ts";
+import { formatAddress, type SshServer } from "#ssh/target.ts";
 
 export function atServer(request: JoinRequest, { address, hostKey }: SshServer): JoinRequest {
   return {
@@ -41,9 +41,9 @@ export async function joinAtAnyAddress<Result>(
 }
 
 async function readPrivateServers(connection: Connection): Promise<readonly SshServer[]> {
-  const { privateAddressesOf } = await import("../../ssh/bootstrap/own-address.ts");
-  const { gatherFacts } = await import("../../ssh/bootstrap/preflight.ts");
-  const { openRootShell } = await import("../../ssh/bootstrap/user-connection.ts");
+  const { privateAddressesOf } = await import("#ssh/bootstrap/own-address.ts");
+  const { gatherFacts } = await import("#ssh/bootstrap/preflight.ts");
+  const { openRootShell } = await import("#ssh/bootstrap/user-connection.ts");
   const { shell, problems } = await openRootShell(connection, undefined);
   const facts = await gatherFacts(shell, problems.length === 0);
   return privateAddressesOf(facts, connection.target.port).map((address) => ({ address, hostKey: connection.hostKey }));

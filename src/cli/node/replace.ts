@@ -1,13 +1,13 @@
 // The part of `davit node add` that replaces the host of a dead node: asks one question, which also covers the new host
 // key, and afterwards brings the standby back. The coordinator decides whether the node is dead.
 
-import type { JoinRequest, NodeView } from "../../contract/nodes.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
-import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "../../ssh/config/known-hosts.ts";
-import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
+import type { JoinRequest, NodeView } from "#contract/nodes.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import { formatMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import { knownHostLinesFor, parseKnownHosts, removeKeyCommand } from "#ssh/config/known-hosts.ts";
+import { fingerprintOfKeyLine } from "#ssh/host-keys.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { installStandby, readStandby, waitUntilSettled } from "../standby/settle.ts";
 import { findIdleData, namesOf } from "./bound-volumes.ts";

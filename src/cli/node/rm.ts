@@ -2,13 +2,13 @@
 // installed. Volumes are deleted only with `--volumes`.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "../../client/client.ts";
-import type { NodeView } from "../../contract/nodes.ts";
-import type { CopyRiskView } from "../../contract/volumes.ts";
-import { checkNodeRemoval } from "../../core/commands/checks/check-node-removal.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { checkDeletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
-import { riskToAccept } from "../../core/volumes/data-risk.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { CopyRiskView } from "#contract/volumes.ts";
+import { checkNodeRemoval } from "#core/commands/checks/check-node-removal.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { checkDeletion, risksOfDeletion } from "#core/volumes/check-deletion.ts";
+import { riskToAccept } from "#core/volumes/data-risk.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { reportDetached } from "../poll.ts";

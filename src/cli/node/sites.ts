@@ -2,13 +2,13 @@
 // name it.
 
 import { buildCommand } from "@stricli/core";
-import type { NodeView } from "../../contract/nodes.ts";
-import { MAIN_SITE } from "../../core/facts/sites.ts";
-import { formatBandwidth } from "../../core/model/bandwidth.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import { MAIN_SITE } from "#core/facts/sites.ts";
+import { formatBandwidth } from "#core/model/bandwidth.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printJson, printResult } from "../context.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
-import { formatDuration } from "../../client/units.ts";
+import { formatDuration } from "#client/units.ts";
 import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
 
 type Site = { readonly name: string; readonly nodes: readonly NodeView[] };

@@ -1,6 +1,6 @@
 // Suggests `davit rebalance` after a node is added or activated. Running tasks do not move to that node automatically.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
 /**

@@ -1,13 +1,13 @@
 // Defines `davit node update`.
 
 import { buildCommand } from "@stricli/core";
-import type { DavitClient } from "../../client/types.ts";
-import { NODE_ROLES } from "../../contract/constants.ts";
-import type { NodePatch, NodeView } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { SshAddress } from "../../core/model/records.ts";
+import type { DavitClient } from "#client/types.ts";
+import { NODE_ROLES } from "#contract/constants.ts";
+import type { NodePatch, NodeView } from "#contract/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { type MeshEndpoint, parseMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { SshAddress } from "#core/model/records.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { repeatableFlag, stringFlag } from "../flags.ts";
 import { NODE_REF } from "../refs.ts";
@@ -159,7 +159,7 @@ function parseGenericResources(texts: readonly string[]): NonNullable<NodePatch[
 }
 
 async function parseAddress(text: string): Promise<MeshEndpoint> {
-  const { parseTarget } = await import("../../ssh/config/resolve.ts");
+  const { parseTarget } = await import("#ssh/config/resolve.ts");
   const { host, port, user } = parseTarget(text);
   if (user !== undefined)
     throw new DavitError(

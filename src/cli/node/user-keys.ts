@@ -2,12 +2,12 @@
 // coordinator gets a socket on which this process signs. Otherwise it gets a temporary key for that one host. If neither
 // works, the keys are sent: after a question, or in a script after a warning.
 
-import type { JoinRequest } from "../../contract/nodes.ts";
-import { DavitError, kindOf } from "../../core/model/errors.ts";
-import type { UserRoute } from "../../ssh/config/resolve.ts";
-import { hostKeyLine } from "../../ssh/host-keys.ts";
-import type { KeyOffer } from "../../ssh/keys/offers.ts";
-import { isLoopback } from "../../ssh/target.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
+import { DavitError, kindOf } from "#core/model/errors.ts";
+import type { UserRoute } from "#ssh/config/resolve.ts";
+import { hostKeyLine } from "#ssh/host-keys.ts";
+import type { KeyOffer } from "#ssh/keys/offers.ts";
+import { isLoopback } from "#ssh/target.ts";
 import { addressesOf } from "../connect.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import type { JoinPrompts } from "./join-prompts.ts";
@@ -44,8 +44,8 @@ export class UserKeys {
       const identities = new Set([request, ...route.jumps].flatMap((hop) => hop.identities));
       return await send({ ...request, identities: [...identities].slice(0, MAX_KEYS) });
     }
-    const logins = (await import("../../ssh/user-logins.ts")).userLoginsOf(this.#context.env);
-    const { collectOffers, takeInTurns } = await import("../../ssh/keys/offers.ts");
+    const logins = (await import("#ssh/user-logins.ts")).userLoginsOf(this.#context.env);
+    const { collectOffers, takeInTurns } = await import("#ssh/keys/offers.ts");
     const hops = [{ ...route.target, identities: request.identities }, ...route.jumps];
     const offers = takeInTurns(await Promise.all(hops.map((hop) => logins.keyring.readyOffers(hop)))).slice(
       0,
@@ -69,7 +69,7 @@ export class UserKeys {
       if (canAuthorizeKey) {
         const options = { ...request, askPassphrase: this.#prompts.askPassphrase };
         const connection = await logins.connect(route, options).catch(() => undefined);
-        return await (await import("../../ssh/temporary-key.ts")).withTemporaryKey(connection, request, send);
+        return await (await import("#ssh/temporary-key.ts")).withTemporaryKey(connection, request, send);
       }
     } catch (error) {
       if (kindOf(error) !== "ssh_keys_refused") throw error;
@@ -95,8 +95,8 @@ export class UserKeys {
 
   /** Creates the socket on each coordinator's machine, because either may be the primary. */
   async #forwardSocket(): Promise<string | undefined> {
-    const { connectWithUserFiles } = await import("../../ssh/user-shell.ts");
-    const { forwardSigningSocket } = await import("../../ssh/signing-socket.ts");
+    const { connectWithUserFiles } = await import("#ssh/user-shell.ts");
+    const { forwardSigningSocket } = await import("#ssh/signing-socket.ts");
     const { cluster, env } = this.#context;
     const path = `/tmp/davit-keys.${crypto.randomUUID()}/agent.sock`;
     const results = await Promise.allSettled(

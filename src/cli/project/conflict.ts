@@ -1,6 +1,6 @@
 // Reports that a command may not be meant for its stack: as a warning, a question or a refusal.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { booleanFlag } from "../flags.ts";

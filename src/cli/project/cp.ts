@@ -7,8 +7,8 @@ import { cpSync, existsSync, lstatSync, mkdtempSync, readdirSync, renameSync, rm
 import { tmpdir } from "node:os";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import type { ExecStream } from "../../client/exec.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { ExecStream } from "#client/exec.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
 import { confirmFolderStack } from "./other-project.ts";

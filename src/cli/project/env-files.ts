@@ -3,11 +3,11 @@
 
 import { existsSync } from "node:fs";
 import { relative, resolve } from "node:path";
-import { emptiedVariables, usedVariables } from "../../compose/used-variables.ts";
-import { RECORDED_ENV_LIMITS } from "../../contract/constants.ts";
-import type { StackInputs } from "../../contract/service-spec.ts";
-import { deepEqual } from "../../core/model/canonical.ts";
-import { quoteWord } from "../../core/model/shell-word.ts";
+import { emptiedVariables, usedVariables } from "#compose/used-variables.ts";
+import { RECORDED_ENV_LIMITS } from "#contract/constants.ts";
+import type { StackInputs } from "#contract/service-spec.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { quoteWord } from "#core/model/shell-word.ts";
 import type { ComposeResult } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { toSingleLine } from "../render/sanitize.ts";

@@ -2,8 +2,8 @@
 // a terminal if davit itself runs in a terminal.
 
 import { buildCommand } from "@stricli/core";
-import type { ExecQuery } from "../../client/exec.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { ExecQuery } from "#client/exec.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { COMPOSE_FLAGS } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { booleanFlag, repeatableFlag } from "../flags.ts";
@@ -130,7 +130,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
 async function parseCommandAndEntrypoint(entrypointText: string | undefined, argv: readonly string[]) {
   const command = argv.length === 0 ? {} : { argv };
   if (entrypointText === undefined) return command;
-  const { splitWords } = await import("../../compose/spec/values.ts");
+  const { splitWords } = await import("#compose/spec/values.ts");
   const entrypoint = splitWords(entrypointText);
   if (entrypoint === undefined) throw new DavitError("invalid_input", "--entrypoint has a quote that is not closed");
   // For Docker, a single empty word removes the image's entrypoint.

@@ -1,15 +1,15 @@
 // Compares the deployed stack with the folder's Compose file, for `davit down` and `davit restart`.
 
-import type { ServiceView } from "../../contract/services.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { usedConfigIds } from "../../core/facts/used-configs.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { StackSpec, TaskTemplate, VolumeSpec } from "../../core/model/service-spec.ts";
-import { storedFoldersOf } from "../../core/model/stored-folder.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { usedConfigIds } from "#core/facts/used-configs.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { StackSpec, TaskTemplate, VolumeSpec } from "#core/model/service-spec.ts";
+import { storedFoldersOf } from "#core/model/stored-folder.ts";
 import { createVolumeFinder, hasComposeFile, loadCompose } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
-import { REDACTED_ID_PREFIX } from "../../contract/constants.ts";
+import { REDACTED_ID_PREFIX } from "#contract/constants.ts";
 
 /**
  * Returns the names of the volumes that the Compose file, if there is one, lacks or declares as external. Throws

@@ -4,9 +4,9 @@
 import { existsSync, realpathSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, dirname, join, relative, resolve } from "node:path";
-import { MAX_PROJECT_REMOTES } from "../../contract/constants.ts";
-import type { StackProject } from "../../contract/service-spec.ts";
-import { readTextOrEmpty } from "../../disk/read-file.ts";
+import { MAX_PROJECT_REMOTES } from "#contract/constants.ts";
+import type { StackProject } from "#contract/service-spec.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
 
 /** `root` is the main checkout, if this one is a worktree or a local clone. */
 type Repository = { readonly root: string; readonly remotes: readonly string[] };

@@ -1,9 +1,9 @@
 // Defines `davit stop`, `start`, `restart` and `down`, which act on the stack of the current folder.
 
 import { buildCommand } from "@stricli/core";
-import type { ServiceView } from "../../contract/services.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { isJobMode } from "../../core/model/service-spec.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag } from "../flags.ts";
 import { isDetached } from "../poll.ts";

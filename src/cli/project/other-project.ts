@@ -2,9 +2,9 @@
 // asks, and otherwise it refuses.
 
 import { basename, dirname } from "node:path";
-import type { DavitClient } from "../../client/types.ts";
-import type { StackProject } from "../../contract/service-spec.ts";
-import type { RecordedProjectView } from "../../contract/stacks.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { StackProject } from "#contract/service-spec.ts";
+import type { RecordedProjectView } from "#contract/stacks.ts";
 import {
   type DeployedStack,
   findProjectDifference,
@@ -13,10 +13,10 @@ import {
   projectNameOf,
   relationOf,
   type StackOutline,
-} from "../../core/facts/stack-projects.ts";
-import { ignoreNotFound } from "../../core/model/errors.ts";
-import { functionStackName } from "../../core/model/function.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
+} from "#core/facts/stack-projects.ts";
+import { ignoreNotFound } from "#core/model/errors.ts";
+import { functionStackName } from "#core/model/function.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
 import { findStackOfFolder } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { sanitize, toSingleLine } from "../render/sanitize.ts";

@@ -4,8 +4,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { buildCommand } from "@stricli/core";
-import type { ExecStream } from "../../client/exec.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { ExecStream } from "#client/exec.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { variadicRefArgument } from "../refs.ts";
 import {

@@ -2,9 +2,9 @@
 // file in the current directory or a parent selects the stack, and services go by their short names (`web` for
 // `shop_web`). "Project" is Docker Compose's word for a stack.
 
-import type { ServiceView } from "../../contract/services.ts";
-import { closestMatch } from "../../core/model/closest-match.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { closestMatch } from "#core/model/closest-match.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, findStackName } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { stringFlag } from "../flags.ts";

@@ -1,8 +1,8 @@
 // Defines `davit ps`, which lists the tasks of the cluster, of a stack, or of services of the current folder's stack.
 
 import { buildCommand } from "@stricli/core";
-import type { TaskView } from "../../contract/tasks.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printJson } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { variadicRefArgument, completeStackNames } from "../refs.ts";

@@ -3,10 +3,10 @@
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { buildCommand } from "@stricli/core";
-import type { StackProject } from "../../contract/service-spec.ts";
-import { relationOf } from "../../core/facts/stack-projects.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { functionStackName, isServerlessFunction } from "../../core/model/function.ts";
+import type { StackProject } from "#contract/service-spec.ts";
+import { relationOf } from "#core/facts/stack-projects.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { functionStackName, isServerlessFunction } from "#core/model/function.ts";
 import type { CliContext } from "../context.ts";
 import { singleRefArgument } from "../refs.ts";
 import { rollBackService } from "../service/roll-back-service.ts";

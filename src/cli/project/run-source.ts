@@ -2,13 +2,13 @@
 // Compose file. So a database migration can run before the new version is deployed. Without a Compose file, or with
 // --deployed, it uses the deployed definition.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { normalizeImageName, shortReference } from "../../core/model/image.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { normalizeImageName, shortReference } from "#core/model/image.ts";
 import { type ComposeResult, createVolumeFinder, hasComposeFile, readCompose } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { buildImages } from "../stack/build.ts";
 import { withOnlyServices } from "../stack/deploy-arguments.ts";
-import { withSourceLocations } from "../../compose/error-locations.ts";
+import { withSourceLocations } from "#compose/error-locations.ts";
 import { readSecrets } from "../stack/secrets.ts";
 import { uploadFolders } from "../stack/upload-folders.ts";
 import { confirmEnvFiles } from "./env-files.ts";

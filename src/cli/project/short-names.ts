@@ -2,7 +2,7 @@
 // name in the current folder's Compose file, without the stack's prefix. If the stack belongs to another project, only
 // commands that declare that they just read can use it.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { findStackWithService } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { exitCodeOf } from "../exit-codes.ts";

@@ -1,8 +1,8 @@
 // Selects the tasks of a service for `davit exec`, `cp` and `port-forward`.
 
-import type { ServiceView } from "../../contract/services.ts";
-import type { TaskView } from "../../contract/tasks.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { CliContext } from "../context.ts";
 import { parsedFlag } from "../flags.ts";
 

@@ -1,6 +1,6 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
-import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "../../core/model/errors.ts";
+import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "#core/model/errors.ts";
 import { sanitize, toSafeJson } from "./sanitize.ts";
 import { wrapLines } from "./wrap.ts";
 

@@ -1,8 +1,8 @@
 // Keeps the output of tasks that fail while a command waits. It is printed only if their service does not recover. By
 // then the coordinator may no longer list the task.
 
-import type { ProgressView } from "../../contract/system.ts";
-import type { TaskView } from "../../contract/tasks.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { sanitize } from "./sanitize.ts";
 import { hasAttemptFailed } from "./tasks.ts";
 

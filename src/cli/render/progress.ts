@@ -1,7 +1,7 @@
 // Shows one line for each service while a command waits. On a terminal the lines are updated in place. In a pipe, a line
 // is printed when the service is done, and before that only if it is late or failing.
 
-import type { ProgressView } from "../../contract/system.ts";
+import type { ProgressView } from "#contract/system.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { createColorizer } from "./color.ts";
 import { FailedOutput } from "./failed-output.ts";

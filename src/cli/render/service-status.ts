@@ -1,10 +1,10 @@
 // Decides what a waiting command says about a service: a short status, why it waits, and what has failed.
 // With an older coordinator, it says a little more. Pure.
 
-import type { ProgressView } from "../../contract/system.ts";
-import type { TaskView } from "../../contract/tasks.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { formatTaskState, hasAttemptFailed } from "./tasks.ts";
-import { routineMessages } from "../../core/model/routine-progress.ts";
+import { routineMessages } from "#core/model/routine-progress.ts";
 
 /** More names would not fit on the service's line. */
 const MAX_NAMED_NODES = 3;

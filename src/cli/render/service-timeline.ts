@@ -1,7 +1,7 @@
 // Follows one service through a wait: when it last advanced, when it finished, and how it has failed. From these comes
 // its line, which gives a reason only if the service is late or failing. Pure.
 
-import type { ProgressView } from "../../contract/system.ts";
+import type { ProgressView } from "#contract/system.ts";
 import { type Failure, failureOf, noteOf, statusOf, waitReasonOf } from "./service-status.ts";
 import type { StatusLine } from "./status-lines.ts";
 

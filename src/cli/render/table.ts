@@ -1,7 +1,7 @@
 // Formats tables. Each column is as wide as its widest cell, with two spaces between columns. A pipe gets all columns,
 // and one line for each row. On a terminal, the table is fitted to the width (fit-table.ts). Pure.
 
-import { withShortReferences } from "../../core/model/image.ts";
+import { withShortReferences } from "#core/model/image.ts";
 import { type CliContext, columnsOf } from "../context.ts";
 import { type Column, fitColumns, widthOf } from "./fit-table.ts";
 import { toSingleLine } from "./sanitize.ts";

@@ -1,8 +1,8 @@
 // Breaks text into lines between words. A terminal would break it inside of them. A command stays on one line, even if
 // it is too wide, because a shell would run the first half of a copy with a line break. Pure.
 
-import { DAVIT_COMMANDS, PROSE } from "../../client/command-words.ts";
-import { withShortReferences } from "../../core/model/image.ts";
+import { DAVIT_COMMANDS, PROSE } from "#client/command-words.ts";
+import { withShortReferences } from "#core/model/image.ts";
 
 /** Quotes may hold anything. Other punctuation ends a command only at the end of a word. */
 const ARGUMENT = String.raw`(?:\\.|'[^']*'|"[^"]*"|\$\([^)]*\)|[^\s().,;:]|[.,;:](?=\S))+|\.`;

@@ -1,12 +1,12 @@
 // Defines the `davit service` commands, except `logs` and `exec`, which have their own files.
 
 import { buildCommand } from "@stricli/core";
-import { withBrackets } from "../../core/model/ip-address.ts";
-import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "../../contract/services.ts";
-import { retainedDataNote } from "../../core/commands/volumes/per-replica-volumes.ts";
-import { sharedVolumeWarning } from "../../core/commands/volumes/shared-volumes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import { withBrackets } from "#core/model/ip-address.ts";
+import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "#contract/services.ts";
+import { retainedDataNote } from "#core/commands/volumes/per-replica-volumes.ts";
+import { sharedVolumeWarning } from "#core/commands/volumes/shared-volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -25,7 +25,7 @@ import { variadicRefArgument, completeServiceNames, completeScaleArguments } fro
 import { type Cell, renderTable, tableWidth, truncatedInPipe } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
-import { shortId, shortImage } from "../../client/units.ts";
+import { shortId, shortImage } from "#client/units.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,

@@ -2,10 +2,10 @@
 // exit code. With `--tty` the command gets a terminal.
 
 import { buildCommand } from "@stricli/core";
-import type { ExecStream } from "../../client/exec.ts";
-import type { DavitClient } from "../../client/types.ts";
-import type { TaskView } from "../../contract/tasks.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { ExecStream } from "#client/exec.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { CliContext } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { toFullName } from "../project/short-names.ts";

@@ -1,9 +1,9 @@
 // Defines `davit service logs`, which shows the logs of all tasks of a service, or of one task.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
-import type { LogMessage } from "../../contract/tasks.ts";
-import type { DavitClient, LogQuery } from "../../client/types.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { LogMessage } from "#contract/tasks.ts";
+import type { DavitClient, LogQuery } from "#client/types.ts";
 import type { CliContext } from "../context.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "../logs/flags.ts";
 import { printLogs } from "../logs/print.ts";

@@ -1,7 +1,7 @@
 // Rolls one service back to an earlier version, and waits for it.
 
-import { optionalField } from "../../core/model/optional-field.ts";
-import { isJobMode } from "../../core/model/service-spec.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
 import { type CliContext, printTargetCluster, printInfo, printResult } from "../context.ts";
 import { withExpectedVersion, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 

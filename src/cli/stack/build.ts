@@ -2,24 +2,24 @@
 // or pushes them to their registry. If an image cannot be built or sent, nothing is deployed.
 
 import { existsSync } from "node:fs";
-import { listIfSupported } from "../../client/client.ts";
-import type { BuildSpec } from "../../compose/spec/build.ts";
-import type { ImageView } from "../../contract/images.ts";
-import type { ImageBuild } from "../../contract/service-spec.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { VersionView } from "../../contract/system.ts";
-import { parseImageName } from "../../core/commands/images.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import type { ImageView } from "#contract/images.ts";
+import type { ImageBuild } from "#contract/service-spec.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { VersionView } from "#contract/system.ts";
+import { parseImageName } from "#core/commands/images.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
 import {
   isClusterImage,
   referenceHasName,
   normalizeImageName,
   withShortDigest,
   splitDigest,
-} from "../../core/model/image.ts";
-import { type StackSpec, withImage } from "../../core/model/service-spec.ts";
-import { matchesStack, otherStackError } from "../../core/model/stack-name.ts";
+} from "#core/model/image.ts";
+import { type StackSpec, withImage } from "#core/model/service-spec.ts";
+import { matchesStack, otherStackError } from "#core/model/stack-name.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest } from "./pushed-digests.ts";
 import type { UploadedImage } from "../image/upload.ts";

@@ -1,8 +1,8 @@
 // Defines the `davit stack` commands.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../compose-files.ts";
 import {
   askYesNo,
@@ -224,7 +224,7 @@ const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
     if (flags.quiet) return;
     if (flags.services)
       return stack.services.forEach(({ name }) => printResult(this, name.slice(stack.name.length + 1)));
-    const { renderCompose, renderComposeWithOrigins } = await import("../../compose/render.ts");
+    const { renderCompose, renderComposeWithOrigins } = await import("#compose/render.ts");
     const render = flags.explain ? renderComposeWithOrigins : renderCompose;
     this.process.stdout.write(render(merged, stack.name));
   },

@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Decrypter } from "../../compose/spec/secrets.ts";
+import type { Decrypter } from "#compose/spec/secrets.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

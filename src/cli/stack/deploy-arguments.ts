@@ -1,10 +1,10 @@
 // Handles the arguments that `davit deploy` shares with `docker compose up`: service names, --no-deps, and Compose
 // flags that request behaviour that is already davit's default. Pure.
 
-import { selectServices, usedSecretNames } from "../../core/facts/select-services.ts";
-import { awaitedCompletions } from "../../core/facts/completion.ts";
-import { closestMatch } from "../../core/model/closest-match.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { selectServices, usedSecretNames } from "#core/facts/select-services.ts";
+import { awaitedCompletions } from "#core/facts/completion.ts";
+import { closestMatch } from "#core/model/closest-match.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { ComposeResult } from "../compose-files.ts";
 import { booleanFlag } from "../flags.ts";
 

@@ -1,12 +1,12 @@
 // Defines `davit deploy`, which loads a stack, sends it, prints the plan and waits for the services.
 
 import { buildCommand } from "@stricli/core";
-import type { ServiceView } from "../../contract/services.ts";
-import type { DeployView } from "../../contract/stacks.ts";
-import type { ProgressView } from "../../contract/system.ts";
-import { mapAt, type MapNode, get } from "../../compose/tree/node.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { DeployView } from "#contract/stacks.ts";
+import type { ProgressView } from "#contract/system.ts";
+import { mapAt, type MapNode, get } from "#compose/tree/node.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isJobMode, type StackSpec } from "#core/model/service-spec.ts";
 import {
   COMPOSE_FLAGS,
   type ComposeFlags,
@@ -37,7 +37,7 @@ import {
   withAwaitedCompletions,
   withOnlyServices,
 } from "./deploy-arguments.ts";
-import { withSourceLocations } from "../../compose/error-locations.ts";
+import { withSourceLocations } from "#compose/error-locations.ts";
 import { buildImages } from "./build.ts";
 import { readGitSource } from "./git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
@@ -52,7 +52,7 @@ import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
 import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
 import { withSharedReads } from "../shared-reads.ts";
-import { profilesOf } from "../../compose/profiles.ts";
+import { profilesOf } from "#compose/profiles.ts";
 
 type DeployFlags = YesFlag &
   ComposeFlags &
@@ -288,7 +288,7 @@ async function reportNoActiveServices(
   merged: MapNode,
   hasServices: boolean,
 ): Promise<void> {
-  const { describeNeededProfiles } = await import("../../compose/profiles.ts");
+  const { describeNeededProfiles } = await import("#compose/profiles.ts");
   const reason = `no service is active: ${describeNeededProfiles(merged)}`;
   if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
   printInfo(context, `warning: ${reason}. This removes the stack's services`);

@@ -4,8 +4,8 @@
 
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import type { BuildSpec } from "../../compose/spec/build.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { tryDocker } from "../image/local-docker.ts";
 import { dockerfilePath } from "./dockerfile.ts";

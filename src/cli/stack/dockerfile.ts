@@ -2,8 +2,8 @@
 // as with variables, it assumes that all files are copied.
 
 import { posix } from "node:path";
-import type { BuildSpec } from "../../compose/spec/build.ts";
-import { readTextOrEmpty } from "../../disk/read-file.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
 
 /** `sources` are paths or patterns in the build context, and "" is all of it. `target` is undefined if it is unknown. */
 export type Copy = { readonly sources: readonly string[]; readonly target: string | undefined };

@@ -1,18 +1,18 @@
 // Finds the user's edits of a writable local folder or file, which a deployment sends. If a task has written to the
 // volume, it only names the files that differ: the local folder may be another database.
 
-import type { WritableFolder } from "../../compose/spec/local-mounts.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { mountPointsIn } from "../../core/facts/sent-files.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { StackSpec, VolumeSpec } from "../../core/model/service-spec.ts";
+import type { WritableFolder } from "#compose/spec/local-mounts.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { mountPointsIn } from "#core/facts/sent-files.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { StackSpec, VolumeSpec } from "#core/model/service-spec.ts";
 import {
   compareFolder,
   digestOfFiles,
   type FolderVerdict,
   listEntries,
   type ListedFile,
-} from "../../core/volumes/folder-changes.ts";
+} from "#core/volumes/folder-changes.ts";
 import { hashBytes } from "../compose-disk.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import type { FolderCopy } from "./import-folder.ts";

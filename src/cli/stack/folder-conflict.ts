@@ -2,10 +2,10 @@
 // a task may have changed too gets a command of its own, because sending it destroys that change.
 
 import { posix } from "node:path";
-import { awaitedCompletions } from "../../core/facts/completion.ts";
-import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
-import { quoteWord } from "../../core/model/shell-word.ts";
-import type { FolderVerdict } from "../../core/volumes/folder-changes.ts";
+import { awaitedCompletions } from "#core/facts/completion.ts";
+import { isJobMode, type StackSpec } from "#core/model/service-spec.ts";
+import { quoteWord } from "#core/model/shell-word.ts";
+import type { FolderVerdict } from "#core/volumes/folder-changes.ts";
 import type { CliContext } from "../context.ts";
 import type { FolderCopy } from "./import-folder.ts";
 

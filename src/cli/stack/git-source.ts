@@ -2,7 +2,7 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import type { VersionSource } from "../../contract/service-spec.ts";
+import type { VersionSource } from "#contract/service-spec.ts";
 import type { CliContext } from "../context.ts";
 
 const TIMEOUT_MS = 5_000;

@@ -2,10 +2,10 @@
 // davit 0.5.0. No rollback undoes that.
 
 import { pack } from "tar-stream";
-import type { WritableFolder } from "../../compose/spec/local-mounts.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { bytesOf, type FolderVerdict } from "../../core/volumes/folder-changes.ts";
+import type { WritableFolder } from "#compose/spec/local-mounts.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { bytesOf, type FolderVerdict } from "#core/volumes/folder-changes.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { waitForOperation } from "../poll.ts";
 import { DEFAULT_TIMEOUT_MS } from "../wait.ts";

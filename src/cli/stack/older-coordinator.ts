@@ -1,11 +1,11 @@
 // Removes stack fields that an older coordinator does not support. A coordinator rejects unknown fields. Without this
 // step, a newer CLI could not deploy a Compose file that worked before.
 
-import type { DavitClient } from "../../client/types.ts";
-import { supports } from "../../core/model/features.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { isProgram } from "../../core/model/program.ts";
+import type { DavitClient } from "#client/types.ts";
+import { supports } from "#core/model/features.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isProgram } from "#core/model/program.ts";
 
 export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
   await requireProgramSupport(client, spec);

@@ -1,9 +1,9 @@
 // Defines the deploy flag `--expires`. The flag creates a preview: a stack that davit removes after the given time.
 
-import type { DavitClient } from "../../client/types.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { parseDurationMs } from "../../core/model/duration.ts";
-import { supports } from "../../core/model/features.ts";
+import type { DavitClient } from "#client/types.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
+import { supports } from "#core/model/features.ts";
 import { parsedFlag } from "../flags.ts";
 
 const MAX_LIFETIME_MS = 365 * 86_400_000;

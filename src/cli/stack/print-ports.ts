@@ -1,8 +1,8 @@
 // Tells after a deployment on which nodes its published ports are open.
 
-import type { ServiceView } from "../../contract/services.ts";
-import type { DeployView } from "../../contract/stacks.ts";
-import { isAnyAddress } from "../../core/model/published-port.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { DeployView } from "#contract/stacks.ts";
+import { isAnyAddress } from "#core/model/published-port.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatHostPort } from "../render/tasks.ts";
 

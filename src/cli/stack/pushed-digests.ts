@@ -2,7 +2,7 @@
 // changes. Without a digest, the deployment would therefore replace no task, and each node would keep the image that
 // it pulled first. Pure.
 
-import { normalizeImageName, splitDigest } from "../../core/model/image.ts";
+import { normalizeImageName, splitDigest } from "#core/model/image.ts";
 
 type DeployedService = { readonly name: string; readonly image: string };
 

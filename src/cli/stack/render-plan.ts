@@ -1,7 +1,7 @@
 // Renders the plan of a stack's deployment, rollback or removal. Pure.
 
-import { describeOrder } from "../../client/update-order.ts";
-import type { DeployStepView, DeployView } from "../../contract/stacks.ts";
+import { describeOrder } from "#client/update-order.ts";
+import type { DeployStepView, DeployView } from "#contract/stacks.ts";
 import { describeUnbuiltImages } from "./build.ts";
 import { describeExpiry } from "./preview.ts";
 

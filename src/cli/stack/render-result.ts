@@ -1,11 +1,11 @@
 // Renders the last line of a deployment that has succeeded: how long it took, and where the stack answers. Pure.
 
-import type { IngressSpec } from "../../contract/ingress-spec.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { ProgressView } from "../../contract/system.ts";
-import { withBrackets } from "../../core/model/ip-address.ts";
-import { isAnyAddress } from "../../core/model/published-port.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
+import type { IngressSpec } from "#contract/ingress-spec.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { ProgressView } from "#contract/system.ts";
+import { withBrackets } from "#core/model/ip-address.ts";
+import { isAnyAddress } from "#core/model/published-port.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
 import { formatElapsed } from "../render/status-lines.ts";
 
 /** A range of ports would fill the screen. */

@@ -3,11 +3,11 @@
 // coordinator.
 
 import { spawn } from "node:child_process";
-import { type SecretSource, toStackSecret } from "../../compose/spec/secrets.ts";
-import { MAX_SECRET_BYTES } from "../../contract/constants.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { secretValueProblem } from "../../core/model/secret.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
+import { type SecretSource, toStackSecret } from "#compose/spec/secrets.ts";
+import { MAX_SECRET_BYTES } from "#contract/constants.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { secretValueProblem } from "#core/model/secret.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
 import type { CliContext } from "../context.ts";
 import { decryptCommand } from "./decrypt.ts";
 

@@ -2,9 +2,9 @@
 // folder becomes a volume, which keeps its old files once a task has written to it.
 
 import { posix } from "node:path";
-import type { BuildSpec } from "../../compose/spec/build.ts";
-import { type ComposeNode, get, mapAt, type Problem, renderProblem } from "../../compose/tree/node.ts";
-import { absolutePath } from "../../compose/tree/paths.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import { type ComposeNode, get, mapAt, type Problem, renderProblem } from "#compose/tree/node.ts";
+import { absolutePath } from "#compose/tree/paths.ts";
 import type { ComposeResult } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { parseCopies, readDockerfile } from "./dockerfile.ts";

@@ -5,8 +5,8 @@ import { createHash } from "node:crypto";
 import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync, type Stats } from "node:fs";
 import { join, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import type { BuildSpec } from "../../compose/spec/build.ts";
-import { readTextOrEmpty, tryRead } from "../../disk/read-file.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import { readTextOrEmpty, tryRead } from "#disk/read-file.ts";
 import { GitIgnore } from "../function/git-ignore.ts";
 import { parseCopies, readDockerfile } from "./dockerfile.ts";
 

@@ -1,14 +1,14 @@
 // Compares the local sources with the images of a deployment without --build.
 
-import { listIfSupported } from "../../client/client.ts";
-import type { BuildSpec } from "../../compose/spec/build.ts";
-import type { ImageView } from "../../contract/images.ts";
-import { normalizeImageName } from "../../core/model/image.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import type { ImageView } from "#contract/images.ts";
+import { normalizeImageName } from "#core/model/image.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { findRecordedProject } from "../project/other-project.ts";
 import { createSourcesHasher } from "./sources-hash.ts";
-import type { ServiceView } from "../../contract/services.ts";
+import type { ServiceView } from "#contract/services.ts";
 
 /**
  * Returns the names of the images from `davit run --build` that a deployment must not use. It may use one only if --build

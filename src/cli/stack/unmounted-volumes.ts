@@ -1,14 +1,14 @@
 // Tells what becomes of the data in the paths that an image declares with `VOLUME`, if the service mounts nothing there.
 // Only nodes know an image's paths, so those of a new image are known when its first task runs.
 
-import { listIfSupported } from "../../client/client.ts";
-import type { UnmountedVolumeView } from "../../contract/images.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { DeployView } from "../../contract/stacks.ts";
-import { passesOnImageVolumes, tyingImagePaths } from "../../core/facts/image-volumes.ts";
-import { isJobMode, type ServiceSpec, type StackSpec } from "../../core/model/service-spec.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { UnmountedVolumeView } from "#contract/images.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { DeployView } from "#contract/stacks.ts";
+import { passesOnImageVolumes, tyingImagePaths } from "#core/facts/image-volumes.ts";
+import { isJobMode, type ServiceSpec, type StackSpec } from "#core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { isImageVolumeName } from "../../core/model/mounts.ts";
+import { isImageVolumeName } from "#core/model/mounts.ts";
 
 /** Call it before the deployment. Call the result with the plan, and again when the new tasks run. */
 export async function createVolumeWarner(

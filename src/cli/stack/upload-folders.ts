@@ -1,14 +1,14 @@
 // Uploads the large local folders that a stack's services mount, before the stack is deployed. The cluster stores each
 // such folder in the same way as a pushed image.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import { functionHas } from "../../core/model/function-files.ts";
-import { blobsOf, type ImageBlob, totalBytes } from "../../core/model/image.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
-import { type PackedFolder, storedFoldersOf } from "../../core/model/stored-folder.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import { functionHas } from "#core/model/function-files.ts";
+import { blobsOf, type ImageBlob, totalBytes } from "#core/model/image.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import { type PackedFolder, storedFoldersOf } from "#core/model/stored-folder.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 

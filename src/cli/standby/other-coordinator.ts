@@ -1,7 +1,7 @@
 // Chooses where to send a request that stops the coordinator on a node. That coordinator would pass the request on to
 // the primary, and then break off the answer.
 
-import type { DavitClient } from "../../client/types.ts";
+import type { DavitClient } from "#client/types.ts";
 import { addressesOf, connectTo, type CoordinatorAddress } from "../connect.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
@@ -11,9 +11,9 @@ export async function clientAvoiding(context: CliContext, ref: string): Promise<
   const [client, addresses] = [await context.client(), addressesOf(cluster.current, env)];
   if (addresses.length === 1) return client;
   const node = await client("GET /v1/nodes/{ref}", { ref }).catch(() => undefined);
-  const { resolveOptionsOf, resolveTarget } = await import("../../ssh/config/resolve.ts");
-  const { knownHostLinesFor, parseKnownHosts } = await import("../../ssh/config/known-hosts.ts");
-  const { fingerprintOfKeyLine } = await import("../../ssh/host-keys.ts");
+  const { resolveOptionsOf, resolveTarget } = await import("#ssh/config/resolve.ts");
+  const { knownHostLinesFor, parseKnownHosts } = await import("#ssh/config/known-hosts.ts");
+  const { fingerprintOfKeyLine } = await import("#ssh/host-keys.ts");
   const isNode = (address: CoordinatorAddress): boolean => {
     if (address.kind !== "ssh") return false;
     const login = resolveTarget(address.target, resolveOptionsOf(env, address.sshFiles));

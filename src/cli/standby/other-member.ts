@@ -1,8 +1,8 @@
 // Prevents `davit restore` from replacing the data of one member of a pair while the other member runs. A pair is a
 // primary coordinator and its standby.
 
-import type { StandbyView } from "../../contract/standby.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /** `view` is the pair's status from this machine's coordinator, or undefined if that coordinator does not answer. */
 export function throwIfOtherMemberRuns(view: StandbyView | undefined): void {

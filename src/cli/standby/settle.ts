@@ -1,11 +1,11 @@
 // Installs a standby, waits until the cluster is protected, and shows the roles. `davit standby` and `davit node add`
 // share these steps.
 
-import { listIfSupported } from "../../client/client.ts";
-import { NoAnswerError } from "../../client/response-errors.ts";
-import type { StandbyRequest, StandbyView } from "../../contract/standby.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { lacksNodesForWitness } from "../../core/pair/status.ts";
+import { listIfSupported } from "#client/client.ts";
+import { NoAnswerError } from "#client/response-errors.ts";
+import type { StandbyRequest, StandbyView } from "#contract/standby.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { lacksNodesForWitness } from "#core/pair/status.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";

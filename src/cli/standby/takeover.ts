@@ -4,9 +4,9 @@
 
 import { join } from "node:path";
 import { buildCommand } from "@stricli/core";
-import type { DavitClient } from "../../client/types.ts";
-import type { StandbyView } from "../../contract/standby.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { connectTo } from "../connect.ts";
 import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag } from "../flags.ts";

@@ -1,9 +1,9 @@
 // Shows the progress of the commands that change a pair (the primary coordinator and its standby), and waits for the
 // result.
 
-import type { JoinProgress } from "../../contract/nodes.ts";
-import type { StandbyView } from "../../contract/standby.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { JoinProgress } from "#contract/nodes.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { waitForOperation } from "../poll.ts";
 

@@ -3,10 +3,10 @@
 
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { type UsedSecret, usedSecrets } from "../../swarm-import/data.ts";
-import { type Files, filesOf, findRefusals } from "../../swarm-import/files.ts";
-import { translateSwarm } from "../../swarm-import/translate.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { type UsedSecret, usedSecrets } from "#swarm-import/data.ts";
+import { type Files, filesOf, findRefusals } from "#swarm-import/files.ts";
+import { translateSwarm } from "#swarm-import/translate.ts";
 import { hashBytes, readDiskFile } from "../compose-disk.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { parseManager, readSwarm } from "./read-swarm.ts";

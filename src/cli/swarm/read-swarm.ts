@@ -5,9 +5,9 @@ import { type IncomingMessage, request } from "node:http";
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { SwarmNetwork, SwarmService } from "../../docker-api/swarm-types.ts";
-import { attachmentsOf, type Swarm } from "../../swarm-import/swarm.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { SwarmNetwork, SwarmService } from "#docker-api/swarm-types.ts";
+import { attachmentsOf, type Swarm } from "#swarm-import/swarm.ts";
 import { openSocket, withSshHint } from "../connect.ts";
 import { type CliContext, delay } from "../context.ts";
 

@@ -1,12 +1,12 @@
 // Renders the report of `davit swarm import`: what differs in davit, which data must be migrated, and the commands for
 // the migration, in order. Names come from the Swarm, so each is quoted for the shell. Pure.
 
-import type { SwarmNode } from "../../docker-api/swarm-types.ts";
-import { quoteArgv } from "../../ssh/quote.ts";
-import { type DataCopy, type HostData, hostData, type UsedSecret } from "../../swarm-import/data.ts";
-import { secretPath } from "../../swarm-import/stack-objects.ts";
-import { isReplicated, nodeAddress, nodeName, type Swarm } from "../../swarm-import/swarm.ts";
-import type { Translation } from "../../swarm-import/translate.ts";
+import type { SwarmNode } from "#docker-api/swarm-types.ts";
+import { quoteArgv } from "#ssh/quote.ts";
+import { type DataCopy, type HostData, hostData, type UsedSecret } from "#swarm-import/data.ts";
+import { secretPath } from "#swarm-import/stack-objects.ts";
+import { isReplicated, nodeAddress, nodeName, type Swarm } from "#swarm-import/swarm.ts";
+import type { Translation } from "#swarm-import/translate.ts";
 import type { Manager } from "./read-swarm.ts";
 
 export const REPORT_TITLE = "Import of a Swarm";

@@ -2,10 +2,10 @@
 
 import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
-import type { EventView, VersionView } from "../../contract/system.ts";
-import type { RebalanceView } from "../../contract/tasks.ts";
-import { parseDurationMs } from "../../core/model/duration.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { EventView, VersionView } from "#contract/system.ts";
+import type { RebalanceView } from "#contract/tasks.ts";
+import { parseDurationMs } from "#core/model/duration.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import {
   type CliContext,
   askConfirmation,

@@ -2,7 +2,7 @@
 // __complete`, which completes commands and asks the coordinator for the names of nodes, services and stacks.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printVerbatim } from "../context.ts";
 import fish from "./completions/davit.fish" with { type: "text" };
 import bash from "./completions/davit.sh" with { type: "text" };

@@ -3,10 +3,10 @@
 
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { readTextOrEmpty } from "../../disk/read-file.ts";
-import type { Manifest, Note } from "../../kubernetes/manifest.ts";
-import { HEADER_LINE, formatManifest, formatNotes } from "../../kubernetes/print.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
+import type { Manifest, Note } from "#kubernetes/manifest.ts";
+import { HEADER_LINE, formatManifest, formatNotes } from "#kubernetes/print.ts";
 
 const NOTES_FILE = "notes.txt";
 

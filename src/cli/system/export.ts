@@ -2,18 +2,12 @@
 // cannot be converted. Needs no coordinator and no cluster.
 
 import { buildCommand } from "@stricli/core";
-import { parsePortRange } from "../../compose/spec/values.ts";
-import { type ComposeNode, get, type MapNode } from "../../compose/tree/node.ts";
-import { DavitError, withLegacyHint } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
-import type {
-  ExportResult,
-  ExportedPort,
-  ExportOptions,
-  IngressRoute,
-  PublishMode,
-} from "../../kubernetes/manifest.ts";
+import { parsePortRange } from "#compose/spec/values.ts";
+import { type ComposeNode, get, type MapNode } from "#compose/tree/node.ts";
+import { DavitError, withLegacyHint } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import type { ExportResult, ExportedPort, ExportOptions, IngressRoute, PublishMode } from "#kubernetes/manifest.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, readCompose } from "../compose-files.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { booleanFlag, parsedFlag, repeatableFlag, stringFlag } from "../flags.ts";
@@ -92,7 +86,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         hint: "run davit export --kubernetes",
       });
     const { stack, merged } = await readCompose(this, flags);
-    const { exportStack: convertStack } = await import("../../kubernetes/export.ts");
+    const { exportStack: convertStack } = await import("#kubernetes/export.ts");
     const result = convertStack(stack, toExportOptions(flags, stack, merged));
     if (flags.strict) throwIfIncomplete(stack, result);
     await outputManifests(this, flags, result);
@@ -100,7 +94,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
 });
 
 async function outputManifests(context: CliContext, flags: Flags, { manifests, notes }: ExportResult): Promise<void> {
-  const { formatManifests, formatNote } = await import("../../kubernetes/print.ts");
+  const { formatManifests, formatNote } = await import("#kubernetes/print.ts");
   if (flags.json) return printJson(context, { manifests, notes: notes.map(withLegacyHint) });
   for (const conversionNote of notes) printInfo(context, `not converted: ${formatNote(conversionNote)}`);
   if (flags.output === undefined) context.process.stdout.write(formatManifests(manifests, notes));

@@ -13,8 +13,8 @@ import {
   rmSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { DavitError } from "../../core/model/errors.ts";
-import { renameDurably } from "../../disk/sync.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { renameDurably } from "#disk/sync.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { DEBIAN_BINARY_PATH } from "./unit.ts";
 

@@ -3,11 +3,11 @@
 
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
-import { describeRecoveryKey } from "../../core/model/state-backup.ts";
-import { MEMBER_FILE } from "../../core/pair/pair-record.ts";
-import { readFileOrEmpty } from "../../ssh/local-file.ts";
-import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { describeRecoveryKey } from "#core/model/state-backup.ts";
+import { MEMBER_FILE } from "#core/pair/pair-record.ts";
+import { readFileOrEmpty } from "#ssh/local-file.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { installBinary, removeInstalledBinaries, checkIsBuiltBinary } from "./install-binary.ts";

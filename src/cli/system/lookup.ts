@@ -1,7 +1,7 @@
 // Defines `davit lookup SERVICE`, which shows the address of a service and which of its tasks receive new connections.
 
 import { buildCommand } from "@stricli/core";
-import type { EndpointsView } from "../../contract/services.ts";
+import type { EndpointsView } from "#contract/services.ts";
 import { type CliContext, JSON_FLAG, printResult, printJson } from "../context.ts";
 import { singleServiceArgument } from "../project/short-names.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";

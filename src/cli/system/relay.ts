@@ -4,8 +4,8 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { buildCommand } from "@stricli/core";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { RELAY_COMMAND, RELAY_GREETING } from "../../ssh/paths.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { RELAY_COMMAND, RELAY_GREETING } from "#ssh/paths.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
 export const relay = buildCommand<{ readonly to: string }, [], CliContext>({

@@ -1,7 +1,7 @@
 // Replaces the coordinator's data with a backup, after showing what that changes. `davit restore` and `davit takeover`
 // both use it.
 
-import type { RestorePreview, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
+import type { RestorePreview, RestoreRequest, UnpackedBackup } from "#ports/restorer.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
 

@@ -5,9 +5,9 @@ import { createReadStream } from "node:fs";
 import { homedir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
-import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
-import { parseStateBackupName } from "../../core/model/state-backup.ts";
-import type { UnpackedBackup } from "../../ports/restorer.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/model/errors.ts";
+import { parseStateBackupName } from "#core/model/state-backup.ts";
+import type { UnpackedBackup } from "#ports/restorer.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../flags.ts";
 import { throwIfOtherMemberRuns } from "../standby/other-member.ts";
 import { connectTo, withSshHint } from "../connect.ts";
@@ -24,7 +24,7 @@ import {
   writeFileIfChanged,
 } from "./service.ts";
 import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "./unit.ts";
-import { parseBytes } from "../../compose/spec/values.ts";
+import { parseBytes } from "#compose/spec/values.ts";
 import { restoreData } from "./restore-data.ts";
 
 type Flags = {
@@ -165,8 +165,8 @@ async function decrypt(context: CliContext, encryptedBackup: Uint8Array): Promis
 /** Reads the newest state backup from a node, and decrypts it with the recovery key. */
 async function readBackupFromNode(context: CliContext, node: string): Promise<Uint8Array> {
   const [{ openUserRootShell }, { readStateBackup }] = await Promise.all([
-    import("../../ssh/user-shell.ts"),
-    import("../../ssh/state-backup-scripts.ts"),
+    import("#ssh/user-shell.ts"),
+    import("#ssh/state-backup-scripts.ts"),
   ]);
   const shell = await openUserRootShell(node, context.env, undefined).catch((error: unknown) =>
     Promise.reject(withSshHint(error, node)),

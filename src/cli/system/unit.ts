@@ -1,10 +1,10 @@
 // Renders the coordinator's systemd unit, and renders and parses the file with its options. `davit install` writes both
 // files. davit's packages also contain both files. Pure.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
 
-export { DEBIAN_BINARY_PATH } from "../../ssh/paths.ts";
+export { DEBIAN_BINARY_PATH } from "#ssh/paths.ts";
 
 /** Options of `davit up`, keyed by flag. A flag without a value maps to "". */
 export type UpFlags = Readonly<Record<string, string>>;

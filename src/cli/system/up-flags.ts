@@ -2,7 +2,7 @@
 
 import { spawnSync } from "node:child_process";
 import { resolve } from "node:path";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { renderOptions, type UpFlags, flagsToArgs } from "./unit.ts";
 
 /** The options of `davit up` that `davit install` accepts, keyed by the name of the parsed flag. */

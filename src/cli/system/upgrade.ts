@@ -5,10 +5,10 @@
 import { statSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
-import type { NodeView } from "../../contract/nodes.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
-import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { type Architecture, architectureOf } from "#ssh/bootstrap/architecture.ts";
 import {
   type CliContext,
   askConfirmation,
@@ -173,7 +173,7 @@ async function upgradeCoordinator(
 ): Promise<void> {
   if (step === "replace") {
     printInfo(context, `coordinator  upload: copying the new davit to ${shell.target} …`);
-    const { compressBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
+    const { compressBinary, uploadBinary } = await import("#ssh/bootstrap/binary.ts");
     await uploadBinary(shell, installation.binaryPath, await compressBinary(path));
   }
   await removeStartLimit(shell, installation);
@@ -311,7 +311,7 @@ async function findTargetBinaries(
   binaryFlag: string | undefined,
   architectures: readonly (Architecture | undefined)[],
 ): Promise<ReadonlyMap<Architecture | undefined, TargetBinary>> {
-  const { hashOfFile } = await import("../../ssh/bootstrap/binary.ts");
+  const { hashOfFile } = await import("#ssh/bootstrap/binary.ts");
   const targets = new Map<Architecture | undefined, TargetBinary>();
   for (const architecture of new Set(architectures)) {
     const path = architecture === undefined ? undefined : findBinary(architecture, binaryFlag, context.cwd);

@@ -1,10 +1,10 @@
 // Checks, before `davit upgrade --back` changes anything, that the previous version can run what the cluster has.
 
-import type { NodeView } from "../../contract/nodes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { redirectsOrCompresses } from "../../core/model/ingress.ts";
-import { type Build, supports } from "../../core/model/features.ts";
-import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { redirectsOrCompresses } from "#core/model/ingress.ts";
+import { type Build, supports } from "#core/model/features.ts";
+import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { findVolumeProblems, mountWarnings, volumeWarnings } from "./back-volumes.ts";
 import { throwIfProblems } from "./plan.ts";

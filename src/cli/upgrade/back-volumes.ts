@@ -1,9 +1,9 @@
 // Finds what a return to an earlier davit would do to volumes. 0.2.0 lacks the safeguards for old data and backups.
 // What it would destroy by itself stops the return, and what only a command would destroy gets a warning. Pure.
 
-import type { VolumeView } from "../../contract/volumes.ts";
-import type { ErrorDetail } from "../../core/model/errors.ts";
-import type { ServiceSpec } from "../../core/model/service-spec.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import type { ErrorDetail } from "#core/model/errors.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
 
 export function findVolumeProblems(volumes: readonly VolumeView[]): readonly ErrorDetail[] {
   return volumes.flatMap(({ name, hold, backup }) => {

@@ -3,8 +3,8 @@
 
 import { closeSync, existsSync, openSync, readSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { DavitError } from "../../core/model/errors.ts";
-import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Architecture } from "#ssh/bootstrap/architecture.ts";
 
 /** A binary to install. */
 export type TargetBinary = { readonly path: string; readonly sha256: string; readonly bytes: number };

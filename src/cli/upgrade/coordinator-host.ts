@@ -2,15 +2,15 @@
 // the service, and restores the previous binary. All commands use `HostCommands`, so they work the same locally and
 // over SSH.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { ExecOptions, HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ExecOptions, HostCommands } from "#ports/host-shell.ts";
 import type { CoordinatorAddress } from "../connect.ts";
 import { DATA_DIR, OPTIONS_FILE, RESTART_DROP_IN, UNIT_NAME } from "../system/unit.ts";
-import { scriptArgv, withVariables } from "../../ssh/script.ts";
-import writeFilesScript from "../../ssh/scripts/write-files.sh" with { type: "text" };
+import { scriptArgv, withVariables } from "#ssh/script.ts";
+import writeFilesScript from "#ssh/scripts/write-files.sh" with { type: "text" };
 import downgradeScript from "./scripts/downgrade-coordinator.sh" with { type: "text" };
 import inspectScript from "./scripts/inspect-coordinator.sh" with { type: "text" };
-import { LOCAL_SHELL } from "../../ssh/local-shell.ts";
+import { LOCAL_SHELL } from "#ssh/local-shell.ts";
 import type { CoordinatorHost } from "../context.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -43,7 +43,7 @@ async function openHost(
     case "relay":
       return undefined;
     case "ssh": {
-      const { openUserRootShell } = await import("../../ssh/user-shell.ts");
+      const { openUserRootShell } = await import("#ssh/user-shell.ts");
       return {
         shell: await openUserRootShell(address.target, env, sudoPassword, address.sshFiles),
         socketPath: address.path,
@@ -134,7 +134,7 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
 export async function removeStartLimit(shell: HostCommands, installation: CoordinatorInstallation): Promise<void> {
   if (!installation.hasStartLimit || installation.systemdUnit !== UNIT_NAME || installation.debianPackage !== "")
     return;
-  const { toScriptInput } = await import("../../ssh/bootstrap/agent.ts");
+  const { toScriptInput } = await import("#ssh/bootstrap/agent.ts");
   const stdin = toScriptInput([RESTART_DROP_IN]);
   await execOrThrow(shell, `write ${RESTART_DROP_IN.path}`, scriptArgv("davit-files", writeFilesScript), { stdin });
   await execOrThrow(shell, "reload systemd", ["systemctl", "daemon-reload"]);

@@ -1,10 +1,10 @@
 // Upgrades the agents of nodes one at a time, and prompts for passwords if an SSH login needs them.
 
-import type { DavitClient } from "../../client/types.ts";
-import type { JoinRequest, NodeLogin, NodeView } from "../../contract/nodes.ts";
-import { joinUserOf } from "../../core/facts/legacy-texts.ts";
-import type { ErrorDetail } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { JoinRequest, NodeLogin, NodeView } from "#contract/nodes.ts";
+import { joinUserOf } from "#core/facts/legacy-texts.ts";
+import type { ErrorDetail } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import type { CliContext } from "../context.ts";
 import { JoinProgressPrinter } from "../node/join-progress.ts";
 import { JoinPrompts } from "../node/join-prompts.ts";
@@ -91,7 +91,7 @@ export class NodeUpgrader {
    * the SSH user that added the node to the cluster. `lockedKeys` are key files that need a passphrase.
    */
   async #resolveLogin(client: DavitClient, { name, address }: NodeView) {
-    const { resolveTarget } = await import("../../ssh/config/resolve.ts");
+    const { resolveTarget } = await import("#ssh/config/resolve.ts");
     const { user: userFlag, identity, sshConfig } = this.#flags;
     this.#joinUsers ??= readJoinUsers(client);
     const user = userFlag ?? (await this.#joinUsers).get(name);

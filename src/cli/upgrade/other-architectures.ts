@@ -1,6 +1,6 @@
 // Gives the coordinator the binaries for nodes whose processors differ from its own.
 
-import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
+import type { Architecture } from "#ssh/bootstrap/architecture.ts";
 import type { CoordinatorHost } from "../context.ts";
 import type { CoordinatorInstallation } from "./coordinator-host.ts";
 import type { TargetBinary } from "./binaries.ts";
@@ -19,7 +19,7 @@ export async function uploadOtherArchitectures(
     const remotePath = `${binaryPath.slice(0, binaryPath.lastIndexOf("/"))}/davit-linux-${architecture}`;
     const { stdout } = await shell.exec(["sha256sum", remotePath], { root: true });
     if (stdout.startsWith(sha256)) continue;
-    const { compressBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
+    const { compressBinary, uploadBinary } = await import("#ssh/bootstrap/binary.ts");
     await uploadBinary(shell, remotePath, await compressBinary(path), { shouldTestRun: false });
   }
 }

@@ -1,8 +1,8 @@
 // Plans the upgrade of a pair (a primary coordinator and its standby, the two "members"), and finds its problems before
 // anything is changed. The "own" member is the coordinator on the machine that the command reaches. Pure.
 
-import type { MemberView, StandbyView } from "../../contract/standby.ts";
-import type { ErrorDetail } from "../../core/model/errors.ts";
+import type { MemberView, StandbyView } from "#contract/standby.ts";
+import type { ErrorDetail } from "#core/model/errors.ts";
 import type { CoordinatorStep } from "./plan.ts";
 
 /** The action for the other member. `skip`: its agent does not answer. */

@@ -5,11 +5,11 @@
 // standby, and the command needs no login on the other machine. Each step is derived from the versions that run now, so
 // no progress is stored.
 
-import { listIfSupported } from "../../client/client.ts";
-import type { NodeView } from "../../contract/nodes.ts";
-import type { StandbyView } from "../../contract/standby.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { type Architecture, architectureOf } from "#ssh/bootstrap/architecture.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { poll } from "../poll.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "../standby/wait.ts";

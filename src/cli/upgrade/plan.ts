@@ -1,9 +1,9 @@
 // Plans `davit upgrade`, and finds all problems before anything is changed. Pure.
 
-import type { NodeView } from "../../contract/nodes.ts";
-import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import { DavitError, type ErrorDetail } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import { type Architecture, architectureOf } from "#ssh/bootstrap/architecture.ts";
 import type { CoordinatorInstallation, FormatVersions } from "./coordinator-host.ts";
 import type { TargetBinary } from "./binaries.ts";
 

@@ -2,8 +2,8 @@
 // `davit volume restore` shares their flags, and waits in the same way.
 
 import { buildCommand } from "@stricli/core";
-import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
-import { consistencyLabel } from "../../core/backups/consistency.ts";
+import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/backups.ts";
+import { consistencyLabel } from "#core/backups/consistency.ts";
 import {
   knownBackupTime,
   DAMAGE_ADVICE,
@@ -12,17 +12,17 @@ import {
   indicatesRepositoryDamage,
   isRepositoryMissing,
   missingRepositoryHint,
-} from "../../core/backups/volume-backups.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+} from "#core/backups/volume-backups.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { waitForOperation } from "../poll.ts";
 import { completeNodeNames, VOLUME_REF } from "../refs.ts";
 import { renderTable, tableWidth, truncate } from "../render/table.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import { formatAge } from "../../client/units.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import { formatAge } from "#client/units.ts";
 import { printTransferOutcome } from "./wait-for-transfer.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 

@@ -1,8 +1,8 @@
 // Finds the deletions of old data that the coordinator has cancelled. They leave the list of pending deletions just as
 // finished ones do, so only their events tell a command that the data is still there.
 
-import type { EventView } from "../../contract/system.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { EventView } from "#contract/system.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { CliContext } from "../context.ts";
 
 /** Returns their stored events, oldest first. */

@@ -2,9 +2,9 @@
 // the group.
 
 import { buildCommand } from "@stricli/core";
-import { listIfSupported } from "../../client/client.ts";
-import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
-import { promotionWarnings, volumesCopiedWith } from "../../core/facts/promotion-warnings.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "#contract/volumes.ts";
+import { promotionWarnings, volumesCopiedWith } from "#core/facts/promotion-warnings.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,
@@ -18,7 +18,7 @@ import {
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { VOLUME_REF, VOLUME_REFS } from "../refs.ts";
 import { renderTable, tableWidth } from "../render/table.ts";
-import { formatAge } from "../../client/units.ts";
+import { formatAge } from "#client/units.ts";
 import { renderBackup, volumeBackup, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove } from "./data.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";

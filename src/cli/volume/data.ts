@@ -2,16 +2,16 @@
 // between its nodes.
 
 import { buildCommand } from "@stricli/core";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { describeOutsidePaths } from "../../core/facts/outside-paths.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { validateTarStream } from "../../core/protocol/tar-validation.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { describeOutsidePaths } from "#core/facts/outside-paths.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { validateTarStream } from "#core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { completeNodeNames, optionalRefArgument, VOLUME_REF } from "../refs.ts";
 import { TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
 import { warnIfTargetHasBackups, warnIfLeavingHostFolders } from "./node-change-warnings.ts";
-import type { EventView } from "../../contract/system.ts";
+import type { EventView } from "#contract/system.ts";
 import { type TransferWaitFlags, waitForTransfer } from "./wait-for-transfer.ts";
 
 const SOURCE_NODE_FLAG = stringFlag("NODE", "node to read the data from; needed if several nodes have data");
@@ -112,7 +112,7 @@ export const volumeImport = buildCommand<
         hint: `read from a file: davit volume import ${ref} < data.tar`,
       });
     const client = await this.client();
-    const { decompressed } = await import("../../images/streams.ts");
+    const { decompressed } = await import("#images/streams.ts");
     const query = {
       allowEmpty,
       ...(deletePrevious ? { deletePrevious, size: await checkArchiveFile(this, ref) } : {}),
@@ -134,7 +134,7 @@ async function checkArchiveFile(context: CliContext, ref: string): Promise<numbe
     throw new DavitError("invalid_input", `cannot import ${ref}: --delete-previous does not accept a pipe`, {
       hint: `davit checks the whole archive before it deletes data. Save it as a file, then run davit volume import ${ref} --delete-previous < FILE`,
     });
-  const { decompressed } = await import("../../images/streams.ts");
+  const { decompressed } = await import("#images/streams.ts");
   let neededBytes = 0;
   const chunks = validateTarStream(
     `cannot import ${ref}`,

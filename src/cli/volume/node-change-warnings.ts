@@ -1,12 +1,12 @@
 // Warns when a command takes services to another node: of the writable host folders that they leave behind, of
 // constraints that the node does not meet, and of backups on the same node.
 
-import type { VolumeView } from "../../contract/volumes.ts";
-import { writableHostFolders } from "../../core/facts/host-folders.ts";
-import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { writableHostFolders } from "#core/facts/host-folders.ts";
+import { restoreTargetWarnings } from "#core/facts/restore-warnings.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { placeOf } from "../../core/facts/task-data.ts";
+import { placeOf } from "#core/facts/task-data.ts";
 
 /** Leaves out the services that stay on their nodes, and those that are gone. */
 export async function warnOfHostFolders(context: CliContext, refs: readonly string[], node: string): Promise<void> {

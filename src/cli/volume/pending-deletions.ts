@@ -1,8 +1,8 @@
 // Waits for the deletion of volume data, and reports the data that a node cannot delete yet. The coordinator accepts a
 // deletion at once, so its answer does not mean that the data is gone.
 
-import { listIfSupported } from "../../client/client.ts";
-import type { VolumeDeletionView } from "../../contract/volumes.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { VolumeDeletionView } from "#contract/volumes.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { waitForOperation } from "../poll.ts";
 import { DEFAULT_TIMEOUT_MS } from "../wait.ts";

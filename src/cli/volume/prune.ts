@@ -2,19 +2,19 @@
 // refuses those that the user has not accepted.
 
 import { buildCommand } from "@stricli/core";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { variadicRefArgument, completeVolumeNames } from "../refs.ts";
-import { formatAge } from "../../client/units.ts";
-import { type Deletion, risksOfDeletion } from "../../core/volumes/check-deletion.ts";
-import { isNodeReady, worstRiskAbove } from "../../core/volumes/data-risk.ts";
+import { formatAge } from "#client/units.ts";
+import { type Deletion, risksOfDeletion } from "#core/volumes/check-deletion.ts";
+import { isNodeReady, worstRiskAbove } from "#core/volumes/data-risk.ts";
 import {
   isSameSelection,
   type PruneSelection,
   riskAcceptedByPrune,
   selectForPrune,
-} from "../../core/volumes/prune-selection.ts";
+} from "#core/volumes/prune-selection.ts";
 import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
 import { readRisks, type RiskReport } from "./read-risks.ts";
 import { WAIT_FLAGS } from "../wait.ts";

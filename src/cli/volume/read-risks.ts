@@ -1,13 +1,13 @@
 // Asks the coordinator what would be lost with each copy of the volumes' data. For a coordinator that cannot tell, it
 // applies the same rules itself.
 
-import { listIfSupported } from "../../client/client.ts";
-import type { DavitClient } from "../../client/types.ts";
-import type { NodeView } from "../../contract/nodes.ts";
-import type { AcceptedRisk } from "../../contract/volumes.ts";
-import { supports } from "../../core/model/features.ts";
-import type { VolumeRisks } from "../../core/volumes/check-deletion.ts";
-import { copyRisks } from "../../core/volumes/data-risk.ts";
+import { listIfSupported } from "#client/client.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { AcceptedRisk } from "#contract/volumes.ts";
+import { supports } from "#core/model/features.ts";
+import type { VolumeRisks } from "#core/volumes/check-deletion.ts";
+import { copyRisks } from "#core/volumes/data-risk.ts";
 import type { CliContext } from "../context.ts";
 
 export async function hasDataGuards(client: DavitClient): Promise<boolean> {

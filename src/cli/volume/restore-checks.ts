@@ -1,11 +1,11 @@
 // Prints what the user should know about a backup before it is restored, and describes it for the question.
 
-import { formatAge } from "../../client/units.ts";
-import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
-import { consistencyWarning, newestOfOneMoment } from "../../core/backups/consistency.ts";
-import { isSameSnapshot } from "../../core/backups/volume-backups.ts";
-import { EARLIER_DATA_NOTE } from "../../core/facts/restore-warnings.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import { formatAge } from "#client/units.ts";
+import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "#contract/backups.ts";
+import { consistencyWarning, newestOfOneMoment } from "#core/backups/consistency.ts";
+import { isSameSnapshot } from "#core/backups/volume-backups.ts";
+import { EARLIER_DATA_NOTE } from "#core/facts/restore-warnings.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { type CliContext, printInfo } from "../context.ts";
 
 export type BackupChoice = { readonly snapshot?: string; readonly node?: string; readonly from?: BackupSourceRequest };

@@ -2,12 +2,12 @@
 // whose node is lost, it brings that service back.
 
 import { buildCommand } from "@stricli/core";
-import type { VolumeBackupView } from "../../contract/backups.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { restoreDataWarnings } from "../../core/facts/restore-warnings.ts";
-import { DavitError, ignoreNotFound } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import { checkServicesWait, isBeyondRecovery, mayAdoptOldData } from "../../core/volumes/restore-together.ts";
+import type { VolumeBackupView } from "#contract/backups.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { restoreDataWarnings } from "#core/facts/restore-warnings.ts";
+import { DavitError, ignoreNotFound } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { checkServicesWait, isBeyondRecovery, mayAdoptOldData } from "#core/volumes/restore-together.ts";
 import { askConfirmation, type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { VOLUME_REFS } from "../refs.ts";

@@ -3,17 +3,17 @@
 // separate data on further nodes.
 
 import { buildCommand } from "@stricli/core";
-import type { DavitClient } from "../../client/types.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { isJobMode } from "../../core/model/service-spec.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
 import {
   checkComesBackTogether,
   describeSameMoment,
   findSameMoment,
   relatedVolumes,
   type SameMoment,
-} from "../../core/volumes/same-moment.ts";
+} from "#core/volumes/same-moment.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { booleanFlag, stringFlag } from "../flags.ts";
 import { nodeWithoutCoordinator, useLocalVolume } from "../node/local-node.ts";

@@ -1,10 +1,10 @@
 // Waits for the import, move or restore of a volume's data, and prints how it has ended.
 
-import type { VolumeView } from "../../contract/volumes.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { isDetached, waitForOperation } from "../poll.ts";
-import { formatDuration } from "../../client/units.ts";
+import { formatDuration } from "#client/units.ts";
 import { withAcceptedVersion, DEFAULT_TIMEOUT_MS, waitUnlessDetached } from "../wait.ts";
 
 const TRANSFER_END_EVENT_TYPES = ["volume.moved", "volume.imported", "volume.transfer_ended"];

@@ -8,7 +8,7 @@ import type {
   RuntimeOptions,
   ServiceSpec,
   TaskTemplate,
-} from "../../core/model/service-spec.ts";
+} from "#core/model/service-spec.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import type { MergeRule } from "../tree/merge.ts";
 import type { ComposeNode } from "../tree/node.ts";

@@ -1,8 +1,8 @@
 // Converts anonymous volumes (`- /data`) into named volumes of the service, so that their data survives task
 // replacement. Docker Compose instead creates one per container and keeps it when the container is recreated. Pure.
 
-import type { VolumeMount } from "../../core/model/mounts.ts";
-import type { VolumeSpec } from "../../core/model/service-spec.ts";
+import type { VolumeMount } from "#core/model/mounts.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
 import type { SourceLocation } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";
 import { nameVolume, type VolumeNamingContext } from "./volumes.ts";

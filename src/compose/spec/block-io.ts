@@ -1,6 +1,6 @@
 // Reads `blkio_config` into I/O limits for block devices. Pure.
 
-import type { BlockIoLimits, DeviceRate } from "../../contract/container.ts";
+import type { BlockIoLimits, DeviceRate } from "#contract/container.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";
 

@@ -1,7 +1,7 @@
 // Reads the `build` key of a service into a build request for the user's local Docker engine. Nodes never build images;
 // they only receive finished images. Pure.
 
-import { builtImageName } from "../../core/model/image.ts";
+import { builtImageName } from "#core/model/image.ts";
 import { type ComposeNode, get, type MapNode, textNode, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";

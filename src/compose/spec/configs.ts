@@ -2,27 +2,16 @@
 // file that a service bind-mounts also becomes a config, because the nodes do not have that file. Pure except for
 // reading files.
 
-import { reasonOf } from "../../core/model/errors.ts";
-import {
-  encodeFolder,
-  type FolderEntry,
-  MAX_FOLDER_BYTES,
-  MAX_FOLDER_FILES,
-} from "../../core/model/folder-contents.ts";
-import {
-  fileBytesOf,
-  ownerOf,
-  type LocalEntry,
-  type PackedFolder,
-  packFolder,
-} from "../../core/model/stored-folder.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { encodeFolder, type FolderEntry, MAX_FOLDER_BYTES, MAX_FOLDER_FILES } from "#core/model/folder-contents.ts";
+import { fileBytesOf, ownerOf, type LocalEntry, type PackedFolder, packFolder } from "#core/model/stored-folder.ts";
 import {
   type ConfigFile,
   type ConfigMount,
   type FolderMount,
   MAX_CONFIG_BYTES,
   MAX_STACK_CONFIG_BYTES,
-} from "../../core/model/mounts.ts";
+} from "#core/model/mounts.ts";
 import type { ReadFile } from "../tree/disk.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";

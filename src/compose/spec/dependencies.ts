@@ -5,7 +5,7 @@ import {
   type Dependency,
   type ServiceLink,
   type ServiceSpec,
-} from "../../core/model/service-spec.ts";
+} from "#core/model/service-spec.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { type Links, linkDependencies, isInCycle } from "./links.ts";
 import type { ComposeReader } from "./reader.ts";

@@ -9,9 +9,9 @@ import type {
   RestartPolicy,
   ServiceMode,
   ServiceSpec,
-} from "../../core/model/service-spec.ts";
-import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "../../core/model/update-policy.ts";
-import { attributeProblem, parseConstraint } from "../../core/facts/constraint.ts";
+} from "#core/model/service-spec.ts";
+import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/update-policy.ts";
+import { attributeProblem, parseConstraint } from "#core/facts/constraint.ts";
 import { type ComposeNode, get, type MapNode, mapAt, nonNull } from "../tree/node.ts";
 import { hasJobKeys, type JobKeys, readJobMode } from "../x-davit/job.ts";
 import { readMemory } from "./engine-values.ts";

@@ -1,6 +1,6 @@
 // Reads `gpus` and `deploy.resources.reservations.devices` into Docker device requests. Pure.
 
-import type { DeviceRequest } from "../../contract/container.ts";
+import type { DeviceRequest } from "#contract/container.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";
 

@@ -3,7 +3,7 @@
 // that is accepted but cannot work. Pure.
 
 import { isIP } from "node:net";
-import { isSignal } from "../../core/model/signal.ts";
+import { isSignal } from "#core/model/signal.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { readSortedUniqueList, readNonEmptyText } from "./fields.ts";
 import type { ComposeReader } from "./reader.ts";

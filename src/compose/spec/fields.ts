@@ -1,8 +1,8 @@
 // Defines readers for Compose keys that map to one spec field each; keys/services.ts assigns them to the keys.
 // Unordered lists are sorted, so that the spec hash does not depend on their order in the file. Pure.
 
-import { byName, compareBy } from "../../core/model/compare.ts";
-import type { ContainerSpec, RuntimeOptions } from "../../core/model/service-spec.ts";
+import { byName, compareBy } from "#core/model/compare.ts";
+import type { ContainerSpec, RuntimeOptions } from "#core/model/service-spec.ts";
 import type { KeyRow, SpecPart, FieldReader } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";

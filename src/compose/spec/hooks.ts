@@ -1,6 +1,6 @@
 // Reads `post_start` and `pre_stop` into lifecycle hooks. Pure.
 
-import type { Hook } from "../../core/model/service-spec.ts";
+import type { Hook } from "#core/model/service-spec.ts";
 import { type ComposeNode, get, nonNull } from "../tree/node.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import type { ComposeReader } from "./reader.ts";

@@ -2,8 +2,8 @@
 // refers to the user's machine, not to the node; local-mounts.ts handles such paths. Pure.
 
 import { posix } from "node:path";
-import type { BindMount, Mount, TmpfsMount } from "../../core/model/mounts.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import type { BindMount, Mount, TmpfsMount } from "#core/model/mounts.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { startsWithPwdOrHome } from "../tree/paths.ts";
 import type { LocalMounts, LocalSource } from "./local-mounts.ts";

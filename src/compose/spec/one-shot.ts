@@ -2,7 +2,7 @@
 // container, but davit always does. Most services without that key are servers, for which restarts are right. So only a
 // service that looks like a setup or migration script gets the warning. Pure.
 
-import type { ServiceSpec } from "../../core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";
 

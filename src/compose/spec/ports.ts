@@ -1,8 +1,8 @@
 // Reads the `ports` of a service (short and long syntax) into port specs. If a range of host ports maps to one
 // container port, davit picks one free port from the range. Two ranges of equal length are mapped pairwise. Pure.
 
-import { hostIpProblem } from "../../core/model/published-port.ts";
-import type { PortSpec } from "../../core/model/service-spec.ts";
+import { hostIpProblem } from "#core/model/published-port.ts";
+import type { PortSpec } from "#core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";
 import { parsePortText } from "../tree/port-text.ts";

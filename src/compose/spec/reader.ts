@@ -1,7 +1,7 @@
 // Reads typed values from a Compose tree and collects problems and warnings with their locations. It never throws: it
 // records the problem and returns a fallback, so that all problems of a file are reported together.
 
-import { closestMatch } from "../../core/model/closest-match.ts";
+import { closestMatch } from "#core/model/closest-match.ts";
 import type { KnownKeys } from "../keys/support.ts";
 import {
   type ComposeNode,

@@ -1,7 +1,7 @@
 // Reads the schedule of a job or of backups.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { JobSchedule, NextRunTime } from "../../core/model/job.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { JobSchedule, NextRunTime } from "#core/model/job.ts";
 import { type ComposeNode, get, type SourceLocation } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";
 import { X_DAVIT_PATH } from "../keys/row.ts";

@@ -1,11 +1,11 @@
 // Reads the top-level `secrets` and their uses in services. Values from plain files and variables are read here. Values
 // that need a command or decryption are read later, at deploy time. A secret is read only if a service uses it.
 
-import type { StackSpec } from "../../contract/service-spec.ts";
-import { byName, compareBy } from "../../core/model/compare.ts";
-import type { SecretMount } from "../../core/model/mounts.ts";
-import { secretValueProblem } from "../../core/model/secret.ts";
-import type { ContainerSpec, Labels } from "../../core/model/service-spec.ts";
+import type { StackSpec } from "#contract/service-spec.ts";
+import { byName, compareBy } from "#core/model/compare.ts";
+import type { SecretMount } from "#core/model/mounts.ts";
+import { secretValueProblem } from "#core/model/secret.ts";
+import type { ContainerSpec, Labels } from "#core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";

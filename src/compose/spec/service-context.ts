@@ -1,6 +1,6 @@
 // Defines what the readers of a service's keys know about the rest of the Compose file.
 
-import type { NextRunTime } from "../../core/model/job.ts";
+import type { NextRunTime } from "#core/model/job.ts";
 import type { KeyRow } from "../keys/row.ts";
 import type { KnownKeys } from "../keys/support.ts";
 import type { ReadFile } from "../tree/disk.ts";

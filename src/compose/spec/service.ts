@@ -1,11 +1,11 @@
 // Converts one service of the merged Compose file into a service spec. Unordered lists are sorted, so that the spec
 // hash does not depend on their order in the file. Pure except for reading the files that the service refers to.
 
-import { isImageName } from "../../core/model/image-name.ts";
-import { builtImageName } from "../../core/model/image.ts";
-import type { IngressSpec } from "../../core/model/ingress.ts";
-import type { Mount } from "../../core/model/mounts.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import { isImageName } from "#core/model/image-name.ts";
+import { builtImageName } from "#core/model/image.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import type { Mount } from "#core/model/mounts.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -18,9 +18,9 @@ import {
   type ServiceSpec,
   type TaskTemplate,
   type RuntimeOptions,
-} from "../../core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../core/model/update-policy.ts";
-import { withExposedPorts } from "../../core/assignments/readiness-ports.ts";
+} from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { withExposedPorts } from "#core/assignments/readiness-ports.ts";
 import type { SpecPart, KeyRow } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";

@@ -1,8 +1,8 @@
 // Reads the top-level `volumes` of a Compose file, and generates names for volumes that have none. Pure.
 
-import { unusedVolumeName } from "../../core/model/folder-volume.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { VolumeSpec } from "../../core/model/service-spec.ts";
+import { unusedVolumeName } from "#core/model/folder-volume.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readExternal } from "./external.ts";
 import { bindsFolder, startsWithPwdOrHome } from "../tree/paths.ts";

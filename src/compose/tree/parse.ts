@@ -2,7 +2,7 @@
 // after alias expansion, so that hostile input gives a problem instead of a crash. Pure.
 
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, parseAllDocuments, type Pair } from "yaml";
-import { MAX_BODY_BYTES } from "../../core/protocol/limits.ts";
+import { MAX_BODY_BYTES } from "#core/protocol/limits.ts";
 import type { ComposeNode, MapEntry, MergeTag, SourceLocation, Problem, ScalarNode } from "./node.ts";
 import { findUnicodeSpaces } from "./unicode-spaces.ts";
 

@@ -1,9 +1,9 @@
 // Reads `x-davit.backup` of a volume: the repository, the schedule, the retention, and the commands that run in a
 // container before and after a backup. The backups are made with the program `restic`.
 
-import { parseRepository, REPOSITORY_FORMS } from "../../core/model/backup-repository.ts";
-import type { JobSchedule, NextRunTime } from "../../core/model/job.ts";
-import type { BackupSpec } from "../../core/model/service-spec.ts";
+import { parseRepository, REPOSITORY_FORMS } from "#core/model/backup-repository.ts";
+import type { JobSchedule, NextRunTime } from "#core/model/job.ts";
+import type { BackupSpec } from "#core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";

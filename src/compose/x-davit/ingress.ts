@@ -13,7 +13,7 @@ import {
   redirectProblems,
   routeKey,
   tcpProblems,
-} from "../../core/model/ingress.ts";
+} from "#core/model/ingress.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";

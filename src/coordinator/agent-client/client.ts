@@ -5,10 +5,10 @@
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { legacyErrorKind } from "../../core/facts/legacy-texts.ts";
-import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
-import { DavitError, type ErrorKind, reasonOf } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
+import { legacyErrorKind } from "#core/facts/legacy-texts.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/sites.ts";
+import { DavitError, type ErrorKind, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
 import {
   AGENT_ROUTES,
   type AgentEndpoint,
@@ -19,8 +19,8 @@ import {
   type AgentScope,
   type EndpointWithFormat,
   EXEC_PROTOCOL,
-} from "../../core/protocol/agent-api.ts";
-import { scaledTimeoutMs } from "../../core/model/lease.ts";
+} from "#core/protocol/agent-api.ts";
+import { scaledTimeoutMs } from "#core/model/lease.ts";
 
 /** Timeout for the response headers of a stream. An agent that takes longer is hung, or its node is down. */
 const HEADERS_TIMEOUT_MS = 10_000;

@@ -1,17 +1,17 @@
 // Opens the coordinator's SSH connections to its nodes.
 
-import { clusterOf } from "../../core/facts/nodes.ts";
-import { gatewaysOf, leaseMsOf } from "../../core/facts/sites.ts";
-import { parseCidr } from "../../core/model/ip-address.ts";
-import { meshAddress } from "../../core/model/subnets.ts";
-import type { EdgeRoute } from "../../ssh/gateway-links.ts";
-import { invariant } from "../../core/model/invariant.ts";
-import type { State } from "../../core/model/world.ts";
-import type { Clock } from "../../ports/clock.ts";
-import { DialPolicy } from "../../ssh/dial-policy.ts";
-import { NodeLinks } from "../../ssh/node-links.ts";
-import type { ConnectionPool } from "../../ssh/connection-pool.ts";
-import { OWN_NODE } from "../../ssh/own-node.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { gatewaysOf, leaseMsOf } from "#core/facts/sites.ts";
+import { parseCidr } from "#core/model/ip-address.ts";
+import { meshAddress } from "#core/model/subnets.ts";
+import type { EdgeRoute } from "#ssh/gateway-links.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { State } from "#core/model/world.ts";
+import type { Clock } from "#ports/clock.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { NodeLinks } from "#ssh/node-links.ts";
+import type { ConnectionPool } from "#ssh/connection-pool.ts";
+import { OWN_NODE } from "#ssh/own-node.ts";
 
 /** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */
 export type SshConnections = {

@@ -10,17 +10,12 @@ import {
   recordIssuedCertificate,
   recordChallenge,
   switchSpares,
-} from "../../core/ingress/certificate-changes.ts";
-import { type RequiredCertificate, planCertificates } from "../../core/ingress/plan-certificates.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type {
-  AcmeAccount,
-  CertificateAuthority,
-  Certificate,
-  EncryptedCertificate,
-} from "../../core/model/certificate.ts";
-import type { Change } from "../../core/model/records.ts";
-import { findCluster } from "../../core/model/world.ts";
+} from "#core/ingress/certificate-changes.ts";
+import { type RequiredCertificate, planCertificates } from "#core/ingress/plan-certificates.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { AcmeAccount, CertificateAuthority, Certificate, EncryptedCertificate } from "#core/model/certificate.ts";
+import type { Change } from "#core/model/records.ts";
+import { findCluster } from "#core/model/world.ts";
 import {
   type CertificateIssuer,
   type CertificateFactory,
@@ -28,9 +23,9 @@ import {
   IssueRefusedError,
   type ChallengeResponse,
   type RenewalInfo,
-} from "../../ports/certificate-issuer.ts";
+} from "#ports/certificate-issuer.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import { SerialQueue } from "../../core/model/serial-queue.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 
 const DAY_MS = 86_400_000;
 const CA_LIFETIME_MS = 3_650 * DAY_MS;

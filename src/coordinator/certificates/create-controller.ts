@@ -1,15 +1,15 @@
 // Creates the certificate controller from the options of `davit up`: the ACME server, its CA file, and the DNS hook.
 
 import { readFileSync } from "node:fs";
-import { encrypt, decrypt } from "../../auth/encryption.ts";
-import { createAcmeIssuer } from "../../certificates/acme.ts";
-import { createDnsHook } from "../../certificates/dns-hook.ts";
-import { describePem } from "../../certificates/inspect.ts";
-import { newCaCertificate, newCertificate, newKey } from "../../certificates/x509.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { CertificateIssuer, CertificateFactory } from "../../ports/certificate-issuer.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Hasher } from "../../ports/hasher.ts";
+import { encrypt, decrypt } from "#auth/encryption.ts";
+import { createAcmeIssuer } from "#certificates/acme.ts";
+import { createDnsHook } from "#certificates/dns-hook.ts";
+import { describePem } from "#certificates/inspect.ts";
+import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { CertificateIssuer, CertificateFactory } from "#ports/certificate-issuer.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Hasher } from "#ports/hasher.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
 import type { Coordinator } from "../coordinator.ts";
 import { CertificateController } from "./certificate-controller.ts";

@@ -1,6 +1,6 @@
 // Starts the dashboard's server on first use. A coordinator without the dashboard never loads the server's code.
 
-import type { TunnelSocket } from "../../core/protocol/tunnel.ts";
+import type { TunnelSocket } from "#core/protocol/tunnel.ts";
 import type { DashboardServer, DashboardServerInput } from "./server.ts";
 
 export class LazyDashboardServer {

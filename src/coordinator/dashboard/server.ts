@@ -4,14 +4,14 @@
 
 import { connect, isIP } from "node:net";
 import { join } from "node:path";
-import { type ApiServer, listenOnSocket } from "../../api/serve.ts";
-import { dashboardOf } from "../../core/model/dashboard.ts";
-import type { TunnelSocket } from "../../core/protocol/tunnel.ts";
-import { loadAssets } from "../../dashboard/assets.ts";
-import { DashboardHandler, type AccessPolicy } from "../../dashboard/handler.ts";
-import { socketUpstream } from "../../dashboard/socket-upstream.ts";
-import { createUploadLoader } from "../../dashboard/upload-loader.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { type ApiServer, listenOnSocket } from "#api/serve.ts";
+import { dashboardOf } from "#core/model/dashboard.ts";
+import type { TunnelSocket } from "#core/protocol/tunnel.ts";
+import { loadAssets } from "#dashboard/assets.ts";
+import { DashboardHandler, type AccessPolicy } from "#dashboard/handler.ts";
+import { socketUpstream } from "#dashboard/socket-upstream.ts";
+import { createUploadLoader } from "#dashboard/upload-loader.ts";
+import type { Clock } from "#ports/clock.ts";
 import { DashboardSessions, type DashboardSessionsInput } from "./sessions.ts";
 
 /** The interval at which open WebSockets are checked. The API checks the tokens of its streams just as often. */

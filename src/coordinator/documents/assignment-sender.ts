@@ -3,19 +3,19 @@
 // agent has stored the previous one. Assignments consist of sections, such as one task. A delta adds, replaces or drops
 // whole sections.
 
-import { type DocumentVersion, compareDocumentVersions } from "../../core/model/document-version.ts";
-import type { TaskId } from "../../core/model/ids.ts";
-import type { TaskStatus } from "../../core/model/records.ts";
-import type { Assignments } from "../../core/model/assignments.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { Assignments } from "#core/model/assignments.ts";
 import {
   MAX_SECTION_BYTES,
   MAX_UNCONFIRMED_ASSIGNMENT_BYTES,
   type Welcome,
   type AssignmentsFrame,
-} from "../../core/protocol/frames.ts";
-import { describeSize, jsonBytes } from "../../core/model/sizes.ts";
-import { nextAssignmentsPart, type SizedSection } from "../../core/assignments/assignment-parts.ts";
-import type { Log } from "../../ports/log.ts";
+} from "#core/protocol/frames.ts";
+import { describeSize, jsonBytes } from "#core/model/sizes.ts";
+import { nextAssignmentsPart, type SizedSection } from "#core/assignments/assignment-parts.ts";
+import type { Log } from "#ports/log.ts";
 import type { AssignmentSections } from "./assignment-documents.ts";
 
 type Section = Assignments["sections"][string];

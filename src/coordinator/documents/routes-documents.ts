@@ -2,21 +2,21 @@
 // a hash. A section is rebuilt only if its records have changed, so changing one service of a thousand rebuilds only
 // that service's sections.
 
-import { isStoredAsLost } from "../../core/facts/nodes.ts";
-import { isEdgeNode, siteOf } from "../../core/facts/sites.ts";
-import { DASHBOARD_SERVICE_ID, dashboardOf } from "../../core/model/dashboard.ts";
-import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
-import type { Change, Node, Task } from "../../core/model/records.ts";
-import type { IngressRoutes, Routes, RoutesSection } from "../../core/model/routes.ts";
-import type { State } from "../../core/model/world.ts";
-import { MAX_SECTION_BYTES } from "../../core/protocol/frames.ts";
-import { describeSize, jsonBytes } from "../../core/model/sizes.ts";
+import { isStoredAsLost } from "#core/facts/nodes.ts";
+import { isEdgeNode, siteOf } from "#core/facts/sites.ts";
+import { DASHBOARD_SERVICE_ID, dashboardOf } from "#core/model/dashboard.ts";
+import { asId, type NodeId, type ServiceId, type TaskId } from "#core/model/ids.ts";
+import type { Change, Node, Task } from "#core/model/records.ts";
+import type { IngressRoutes, Routes, RoutesSection } from "#core/model/routes.ts";
+import type { State } from "#core/model/world.ts";
+import { MAX_SECTION_BYTES } from "#core/protocol/frames.ts";
+import { describeSize, jsonBytes } from "#core/model/sizes.ts";
 import {
   MESH_SECTION_KEY,
   buildMeshSection,
   buildNetworkSection,
   networkSectionKey,
-} from "../../core/routes/cluster-routes.ts";
+} from "#core/routes/cluster-routes.ts";
 import {
   CHALLENGE_SECTION_KEY,
   buildCertificateSection,
@@ -25,12 +25,12 @@ import {
   buildDashboardSection,
   buildIngressSection,
   ingressSectionKey,
-} from "../../core/routes/ingress-routes.ts";
-import { buildMissingServiceSections } from "../../core/routes/missing-service-routes.ts";
-import { buildServiceSection, serviceSectionKey } from "../../core/routes/service-routes.ts";
-import { sharesOfSite } from "../../core/routes/site-routes.ts";
-import type { Hasher } from "../../ports/hasher.ts";
-import type { Log } from "../../ports/log.ts";
+} from "#core/routes/ingress-routes.ts";
+import { buildMissingServiceSections } from "#core/routes/missing-service-routes.ts";
+import { buildServiceSection, serviceSectionKey } from "#core/routes/service-routes.ts";
+import { sharesOfSite } from "#core/routes/site-routes.ts";
+import type { Hasher } from "#ports/hasher.ts";
+import type { Log } from "#ports/log.ts";
 
 type Section = Routes["sections"][string];
 type TaskPlacement = { readonly serviceId: ServiceId; readonly nodeId: NodeId | undefined };

@@ -15,11 +15,11 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { ENCRYPTION_KEY_BYTES } from "../../auth/encryption.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { MEMBER_FILE } from "../../core/pair/pair-record.ts";
-import { syncPath } from "../../disk/sync.ts";
-import type { Random } from "../../ports/random.ts";
+import { ENCRYPTION_KEY_BYTES } from "#auth/encryption.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { MEMBER_FILE } from "#core/pair/pair-record.ts";
+import { syncPath } from "#disk/sync.ts";
+import type { Random } from "#ports/random.ts";
 
 const KEY_FILE = "secret.key";
 const NEW_KEY_FILE = "secret.key.new";

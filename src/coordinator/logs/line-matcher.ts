@@ -5,11 +5,11 @@
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import type { LineMatcher } from "../../api/backend.ts";
-import { compilePattern, MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "../../core/logs/line-filter.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { SerialQueue } from "../../core/model/serial-queue.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { LineMatcher } from "#api/backend.ts";
+import { compilePattern, MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** One line of the child's input. The child responds with one line: a JSON list with a boolean for each text. */
 type MatchRequest = { readonly grep: string; readonly ignoreCase: boolean; readonly texts: readonly string[] };

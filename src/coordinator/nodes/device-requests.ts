@@ -3,27 +3,27 @@
 
 import { isIP } from "node:net";
 import { z } from "@hono/zod-openapi";
-import { hasUnreportedVolumes } from "../../core/commands/add-node.ts";
-import { type CommandContext, withAudit } from "../../core/commands/command.ts";
-import { requestEdgeUpgrade } from "../../core/commands/edge-upgrades.ts";
-import { admitDevice, checkDevice, openInvitationsOf } from "../../core/commands/invitations.ts";
-import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
-import { clusterOf, nodesAtSameAddress } from "../../core/facts/nodes.ts";
-import { gatewaysOf } from "../../core/facts/sites.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import { invariant } from "../../core/model/invariant.ts";
-import type { NodeInvitation } from "../../core/model/node-invitation.ts";
-import { DEFAULT_MESH_PORT } from "../../core/model/records.ts";
-import { buildMeshSection } from "../../core/routes/cluster-routes.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { hasUnreportedVolumes } from "#core/commands/add-node.ts";
+import { type CommandContext, withAudit } from "#core/commands/command.ts";
+import { requestEdgeUpgrade } from "#core/commands/edge-upgrades.ts";
+import { admitDevice, checkDevice, openInvitationsOf } from "#core/commands/invitations.ts";
+import { volumesOnRemovedNodes } from "#core/commands/volumes/node-data.ts";
+import { clusterOf, nodesAtSameAddress } from "#core/facts/nodes.ts";
+import { gatewaysOf } from "#core/facts/sites.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { NodeInvitation } from "#core/model/node-invitation.ts";
+import { DEFAULT_MESH_PORT } from "#core/model/records.ts";
+import { buildMeshSection } from "#core/routes/cluster-routes.ts";
+import type { Clock } from "#ports/clock.ts";
 import {
   type JoinCalls,
   type SignedRequest,
   signMessage,
   UNKNOWN_INVITATION_LINE,
   verifyMessage,
-} from "../../ssh/invitation/messages.ts";
+} from "#ssh/invitation/messages.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { Coordinator } from "../coordinator.ts";
 import { describeReplacedNodes, servicesByPublishedPort } from "./join.ts";

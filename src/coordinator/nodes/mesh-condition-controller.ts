@@ -1,11 +1,11 @@
 // Sets and clears the node condition `mesh`, which means that the network between nodes does not work. Agents report
 // which peers they cannot reach, but only the coordinator knows whether those peers are up.
 
-import { findMeshFaults } from "../../core/mesh/mesh-faults.ts";
-import { type ConditionState, observeCondition } from "../../core/model/condition-state.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import type { NodeStatus } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
+import { findMeshFaults } from "#core/mesh/mesh-faults.ts";
+import { type ConditionState, observeCondition } from "#core/model/condition-state.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { NodeStatus } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 import type { CommitRequest } from "../commit-queue.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { conditionEvents } from "../sessions/report-batcher.ts";

@@ -2,9 +2,9 @@
 // So each request turns off whatever the receiving service would interpret: mentions, markup and link previews.
 
 import { createHmac } from "node:crypto";
-import type { NotificationChannelKind } from "../../contract/constants.ts";
-import type { HttpAddress } from "../../core/notifications/address.ts";
-import { type Message, senderPrefix } from "../../core/notifications/message.ts";
+import type { NotificationChannelKind } from "#contract/constants.ts";
+import type { HttpAddress } from "#core/notifications/address.ts";
+import { type Message, senderPrefix } from "#core/notifications/message.ts";
 
 export type HttpRequest = { readonly headers: Readonly<Record<string, string>>; readonly body: string };
 

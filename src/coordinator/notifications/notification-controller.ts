@@ -2,16 +2,16 @@
 // core/notifications. The notification state is stored as one setting instead of records, so that saving it wakes no
 // other controller. If saving fails, the pings stop. Messages are still sent, so that a full disk gets reported.
 
-import type { NotificationBackend } from "../../api/notification-backend.ts";
-import type { ControllerStatus } from "../../contract/controllers.ts";
-import type { NotificationChannelView, NotificationView } from "../../contract/notifications.ts";
-import type { ClusterProblem } from "../../contract/status.ts";
-import { notificationChannels } from "../../core/commands/notification-channels.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import { ID_BYTES, idFromBytes } from "../../core/model/ids.ts";
-import type { NotificationChannel } from "../../core/model/notification-channel.ts";
-import { markIfLate } from "../../core/notifications/late-messages.ts";
-import { type Envelope, type Message, testMessage } from "../../core/notifications/message.ts";
+import type { NotificationBackend } from "#api/notification-backend.ts";
+import type { ControllerStatus } from "#contract/controllers.ts";
+import type { NotificationChannelView, NotificationView } from "#contract/notifications.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { notificationChannels } from "#core/commands/notification-channels.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { ID_BYTES, idFromBytes } from "#core/model/ids.ts";
+import type { NotificationChannel } from "#core/model/notification-channel.ts";
+import { markIfLate } from "#core/notifications/late-messages.ts";
+import { type Envelope, type Message, testMessage } from "#core/notifications/message.ts";
 import {
   channelStatus,
   enqueue,
@@ -19,15 +19,15 @@ import {
   pendingMessages,
   recordAttempt,
   type SendFailure,
-} from "../../core/notifications/outbox.ts";
+} from "#core/notifications/outbox.ts";
 import {
   EMPTY_NOTIFICATION_STATE,
   isControlLoopWorking,
   type NotificationState,
   planNotifications,
-} from "../../core/notifications/plan-notifications.ts";
-import type { Random } from "../../ports/random.ts";
-import type { LoadedState, Store } from "../../ports/store.ts";
+} from "#core/notifications/plan-notifications.ts";
+import type { Random } from "#ports/random.ts";
+import type { LoadedState, Store } from "#ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 

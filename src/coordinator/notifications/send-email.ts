@@ -1,9 +1,9 @@
 // Sends a message as a plain-text e-mail over SMTP, and explains failures. An explanation never quotes the server's
 // reply, which may contain parts of the SMTP URL (a secret). nodemailer is loaded on first use.
 
-import type { SmtpAddress } from "../../core/notifications/address.ts";
-import type { Message } from "../../core/notifications/message.ts";
-import type { SendFailure } from "../../core/notifications/outbox.ts";
+import type { SmtpAddress } from "#core/notifications/address.ts";
+import type { Message } from "#core/notifications/message.ts";
+import type { SendFailure } from "#core/notifications/outbox.ts";
 import { describeConnectionError, SEND_TIMEOUT_MS } from "./connection-errors.ts";
 
 /** Keyed by nodemailer's error codes. */

@@ -1,9 +1,9 @@
 // Sends one HTTP request to a notification channel, and explains why the request failed. The explanation comes from the
 // status code alone, because the body of a response may repeat the channel's URL, which is secret.
 
-import type { NotificationChannelKind } from "../../contract/constants.ts";
-import type { HttpAddress } from "../../core/notifications/address.ts";
-import type { SendFailure } from "../../core/notifications/outbox.ts";
+import type { NotificationChannelKind } from "#contract/constants.ts";
+import type { HttpAddress } from "#core/notifications/address.ts";
+import type { SendFailure } from "#core/notifications/outbox.ts";
 import { describeConnectionError, SEND_TIMEOUT_MS } from "./connection-errors.ts";
 import type { HttpRequest } from "./http-requests.ts";
 

@@ -1,9 +1,9 @@
 // Sends a message or a ping to a notification channel of any kind, such as email. This is the only place that decrypts
 // a channel's address.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { parseHttpAddress, parseSmtpAddress } from "../../core/notifications/address.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { parseHttpAddress, parseSmtpAddress } from "#core/notifications/address.ts";
+import type { Clock } from "#ports/clock.ts";
 import { REQUEST_BUILDERS } from "./http-requests.ts";
 import type { Send } from "./notification-controller.ts";
 import { sendEmail } from "./send-email.ts";

@@ -1,22 +1,17 @@
 // Caches the state of this coordinator's own database and disk, so that heartbeats never wait for the disk. Both
 // coordinators of a pair use this cache: the primary and the standby.
 
-import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
-import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
-import type { EpochHistory } from "../../core/model/lease.ts";
-import type { Node } from "../../core/model/records.ts";
-import { SerialQueue } from "../../core/model/serial-queue.ts";
-import type { State } from "../../core/model/world.ts";
-import type { DiskState } from "../../core/pair/messages.ts";
-import {
-  type DatabaseHead,
-  DISK_STALL_TIMEOUT_MS,
-  isSamePairRecord,
-  type PairRecord,
-} from "../../core/pair/pair-record.ts";
-import { VoteStore, VOTES_FILE } from "../../core/pair/vote-store.ts";
-import type { PairMemberStore } from "../../ports/pair.ts";
-import type { Random } from "../../ports/random.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
+import { ID_BYTES, idFromBytes, type NodeId } from "#core/model/ids.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { Node } from "#core/model/records.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { State } from "#core/model/world.ts";
+import type { DiskState } from "#core/pair/messages.ts";
+import { type DatabaseHead, DISK_STALL_TIMEOUT_MS, isSamePairRecord, type PairRecord } from "#core/pair/pair-record.ts";
+import { VoteStore, VOTES_FILE } from "#core/pair/vote-store.ts";
+import type { PairMemberStore } from "#ports/pair.ts";
+import type { Random } from "#ports/random.ts";
 import type { RunningTime } from "./running-time.ts";
 
 /** An idle coordinator tests its disk this often, so that a broken disk is noticed before a failover needs it. */

@@ -4,26 +4,20 @@
 // class. The witness is an agent whose vote breaks ties between the two members. The pair record names the primary. It
 // is stored in the database, and read here as `head.row`.
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { Node } from "../../core/model/records.ts";
-import { SerialQueue } from "../../core/model/serial-queue.ts";
-import { emptyState, type State } from "../../core/model/world.ts";
-import type { PairReplyBody, PairRequest } from "../../core/pair/messages.ts";
-import {
-  isPaired,
-  MEMBER_FILE,
-  type MemberIdentity,
-  otherMember,
-  type PairRecord,
-} from "../../core/pair/pair-record.ts";
-import { describeProblem, type PairProblemCause, type PairProblem, type PairStatus } from "../../core/pair/status.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { AcceptedStream, PairMemberStore, PairNetwork } from "../../ports/pair.ts";
-import type { Random } from "../../ports/random.ts";
-import type { Store } from "../../ports/store.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { ID_BYTES, idFromBytes, type NodeId } from "#core/model/ids.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Node } from "#core/model/records.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { emptyState, type State } from "#core/model/world.ts";
+import type { PairReplyBody, PairRequest } from "#core/pair/messages.ts";
+import { isPaired, MEMBER_FILE, type MemberIdentity, otherMember, type PairRecord } from "#core/pair/pair-record.ts";
+import { describeProblem, type PairProblemCause, type PairProblem, type PairStatus } from "#core/pair/status.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { AcceptedStream, PairMemberStore, PairNetwork } from "#ports/pair.ts";
+import type { Random } from "#ports/random.ts";
+import type { Store } from "#ports/store.ts";
 import { readMemberIdentity } from "./offline.ts";
 import { LocalData } from "./local-data.ts";
 import { createReplicatedStore } from "./replicated-store.ts";

@@ -1,14 +1,9 @@
 // Reads and changes the stored state of one member of a pair (a primary coordinator and its standby), while that
 // member's coordinator is not running.
 
-import { DavitError } from "../../core/model/errors.ts";
-import {
-  recordForForcedTakeover,
-  MEMBER_FILE,
-  type MemberIdentity,
-  type PairRecord,
-} from "../../core/pair/pair-record.ts";
-import type { PairMemberStore } from "../../ports/pair.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { recordForForcedTakeover, MEMBER_FILE, type MemberIdentity, type PairRecord } from "#core/pair/pair-record.ts";
+import type { PairMemberStore } from "#ports/pair.ts";
 
 /**
  * Makes this member the primary (`davit takeover`) without the vote of the witness, the node that breaks ties. Returns

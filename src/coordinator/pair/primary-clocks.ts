@@ -1,9 +1,9 @@
 // Remembers how the primary's clock relates to the standby's, so that stored timers continue after a takeover. The
 // comparisons are also saved in a file, because the standby may restart after it has last heard the primary.
 
-import type { Change } from "../../core/model/records.ts";
-import { findCluster, type State } from "../../core/model/world.ts";
-import { type ClockComparison, haveSameOffsets, takeoverClockChanges } from "../../core/plan/clock-jumps.ts";
+import type { Change } from "#core/model/records.ts";
+import { findCluster, type State } from "#core/model/world.ts";
+import { type ClockComparison, haveSameOffsets, takeoverClockChanges } from "#core/plan/clock-jumps.ts";
 import type { PairContext } from "./context.ts";
 
 const CLOCKS_FILE = "clocks.json";

@@ -4,10 +4,10 @@
 // a witness (normally the agent on a third node) grants to only one member. A member needs the votes to continue alone.
 // The pair record (`head.row`) is the database record with the roles and the votes.
 
-import { reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import type { EpochHistory } from "../../core/model/lease.ts";
-import type { HeartbeatReply, PairReplyBody, PairHeartbeat } from "../../core/pair/messages.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { HeartbeatReply, PairReplyBody, PairHeartbeat } from "#core/pair/messages.ts";
 import {
   recordForSolePrimary,
   hasVoteOnPrimary,
@@ -21,15 +21,10 @@ import {
   START_WAIT_MS,
   stepDownReason,
   type StepDownReason,
-} from "../../core/pair/pair-record.ts";
-import type { PairProblemCause } from "../../core/pair/status.ts";
-import {
-  isVoteAvailable,
-  nextVoteStep,
-  type VoteStep,
-  type WitnessChoiceInput,
-} from "../../core/pair/witness-choice.ts";
-import { Loop } from "../../ports/loop.ts";
+} from "#core/pair/pair-record.ts";
+import type { PairProblemCause } from "#core/pair/status.ts";
+import { isVoteAvailable, nextVoteStep, type VoteStep, type WitnessChoiceInput } from "#core/pair/witness-choice.ts";
+import { Loop } from "#ports/loop.ts";
 import type { PairContext } from "./context.ts";
 import { Replicator } from "./replicator.ts";
 import { StandbyLink } from "./standby-link.ts";

@@ -4,20 +4,20 @@
 // arrive before the data that refers to them. A "head" says how far a database has been written. Its field `row` is the
 // pair record, which holds the roles of the two coordinators.
 
-import { backoffMs } from "../../core/model/backoff.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import type { StoredImage } from "../../core/model/image.ts";
-import { DATA_PART_CHARS } from "../../core/pair/messages.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { StoredImage } from "#core/model/image.ts";
+import { DATA_PART_CHARS } from "#core/pair/messages.ts";
 import {
   type DatabaseHead,
   isPaired,
   isSameData,
   isSamePairRecord,
   WRITE_STALL_TIMEOUT_MS,
-} from "../../core/pair/pair-record.ts";
-import { Loop } from "../../ports/loop.ts";
-import type { RecordedWrite } from "../../ports/pair.ts";
+} from "#core/pair/pair-record.ts";
+import { Loop } from "#ports/loop.ts";
+import type { RecordedWrite } from "#ports/pair.ts";
 import type { PairContext } from "./context.ts";
 import { StandbyLink } from "./standby-link.ts";
 

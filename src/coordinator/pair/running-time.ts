@@ -1,7 +1,7 @@
 // Measures the time during which this process has been running. While one coordinator of a primary/standby pair is
 // suspended, it misses the other's messages, so the suspended time must not count towards its timeouts.
 
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** How often a coordinator of the pair checks its timeouts. */
 export const TICK_MS = 250;

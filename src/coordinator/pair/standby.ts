@@ -4,8 +4,8 @@
 // over, the standby needs the votes: single-use tokens that a witness (normally the agent on a third node) grants to
 // only one member.
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { DataPart, HeartbeatReply, PairReplyBody, PairHeartbeat, PairRequest } from "../../core/pair/messages.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { DataPart, HeartbeatReply, PairReplyBody, PairHeartbeat, PairRequest } from "#core/pair/messages.ts";
 import {
   acceptsData,
   recordForSolePrimary,
@@ -17,8 +17,8 @@ import {
   isSameTerm,
   type PairRecord,
   STANDBY_WAIT_MS,
-} from "../../core/pair/pair-record.ts";
-import type { PairProblemCause } from "../../core/pair/status.ts";
+} from "#core/pair/pair-record.ts";
+import type { PairProblemCause } from "#core/pair/status.ts";
 import { MAX_EPOCHS_SENT } from "../keys/start-up.ts";
 import type { PairContext } from "./context.ts";
 import { PrimaryClocks } from "./primary-clocks.ts";

@@ -1,15 +1,15 @@
 // Queries nodes for their stored state without becoming their coordinator. A query can use the keys from a backup, as
 // long as the node still trusts one of those keys.
 
-import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { scaledTimeoutMs } from "../../core/model/lease.ts";
-import type { NodeStateReport } from "../../core/model/node-state-report.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { AgentFrame } from "../../core/protocol/frames.ts";
-import { STATE_REPORT_NAMES } from "../../core/protocol/wire-names.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/sites.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { scaledTimeoutMs } from "#core/model/lease.ts";
+import type { NodeStateReport } from "#core/model/node-state-report.ts";
+import type { Node } from "#core/model/records.ts";
+import type { AgentFrame } from "#core/protocol/frames.ts";
+import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { AgentDialer, ControlStream } from "#ports/node-session.ts";
 import type { AgentAuth } from "../keys/trust.ts";
 
 /** Timeout for each frame of the agent's response, in the main site. */

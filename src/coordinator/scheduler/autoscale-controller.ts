@@ -2,28 +2,22 @@
 // src/core/autoscale decides on. While no service is autoscaled, the controller queries no node. The history of the
 // load is kept only in memory.
 
-import { decideReplicas, EMPTY_HISTORY, type ScalingHistory } from "../../core/autoscale/decide.ts";
-import {
-  measureLoad,
-  nextReadyTimes,
-  nodesToRead,
-  type ReadyTimes,
-  SAMPLE_INTERVAL_MS,
-} from "../../core/autoscale/load.ts";
+import { decideReplicas, EMPTY_HISTORY, type ScalingHistory } from "#core/autoscale/decide.ts";
+import { measureLoad, nextReadyTimes, nodesToRead, type ReadyTimes, SAMPLE_INTERVAL_MS } from "#core/autoscale/load.ts";
 import {
   obstacleOf,
   obstacleToReport,
   resumeObstacle,
   type TrackedObstacle,
   trackObstacle,
-} from "../../core/autoscale/obstacles.ts";
-import { type AutoscaledService, autoscaledServices, scalingFactsOf } from "../../core/autoscale/scaling-facts.ts";
-import { applyScalingChanges, changesService, type ScalingChange } from "../../core/commands/autoscaling.ts";
-import type { NodeId, ServiceId } from "../../core/model/ids.ts";
-import type { Node, Task } from "../../core/model/records.ts";
-import type { UsageReading } from "../../core/model/usage-counters.ts";
-import type { World } from "../../core/model/world.ts";
-import { canComputeRates, type NodeSample } from "../../core/usage/usage-view.ts";
+} from "#core/autoscale/obstacles.ts";
+import { type AutoscaledService, autoscaledServices, scalingFactsOf } from "#core/autoscale/scaling-facts.ts";
+import { applyScalingChanges, changesService, type ScalingChange } from "#core/commands/autoscaling.ts";
+import type { NodeId, ServiceId } from "#core/model/ids.ts";
+import type { Node, Task } from "#core/model/records.ts";
+import type { UsageReading } from "#core/model/usage-counters.ts";
+import type { World } from "#core/model/world.ts";
+import { canComputeRates, type NodeSample } from "#core/usage/usage-view.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { readNodeCounters, type SamplerInput } from "../usage/sampler.ts";
 

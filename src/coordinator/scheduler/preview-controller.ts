@@ -1,8 +1,8 @@
 // Removes previews (stacks that were deployed with `--expires`) when they expire.
 
-import { type CommandContext, withAudit } from "../../core/commands/command.ts";
-import { previewExpiries, removeExpiredPreview } from "../../core/commands/stacks/previews.ts";
-import { recordFormerNames } from "../../core/confinement/former-names.ts";
+import { type CommandContext, withAudit } from "#core/commands/command.ts";
+import { previewExpiries, removeExpiredPreview } from "#core/commands/stacks/previews.ts";
+import { recordFormerNames } from "#core/confinement/former-names.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /** Maximum time between checks. The system clock may be changed meanwhile, and a running timer would not notice. */

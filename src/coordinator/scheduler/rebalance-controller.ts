@@ -2,12 +2,12 @@
 // waiting time is kept only in memory, so a coordinator restart resets it. Moves that have started are stored and
 // continue after a restart. It also brings companions (services that need one host) together again.
 
-import { backoffMs } from "../../core/model/backoff.ts";
-import type { ServiceId } from "../../core/model/ids.ts";
-import type { Service } from "../../core/model/records.ts";
-import { spreadServiceTasks } from "../../core/commands/rebalance.ts";
-import { formatRoundedDuration } from "../../core/facts/rollouts.ts";
-import { areTasksMoving, separatedServices, singleNodeServices } from "../../core/place/rebalance.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import type { ServiceId } from "#core/model/ids.ts";
+import type { Service } from "#core/model/records.ts";
+import { spreadServiceTasks } from "#core/commands/rebalance.ts";
+import { formatRoundedDuration } from "#core/facts/rollouts.ts";
+import { areTasksMoving, separatedServices, singleNodeServices } from "#core/place/rebalance.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**

@@ -7,10 +7,10 @@ import {
   planIdleScaleDown,
   servicesToWake,
   wakeServices,
-} from "../../core/commands/idle-scaling.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { NodeId, ServiceId } from "../../core/model/ids.ts";
-import type { ActivityFrame } from "../../core/protocol/frames.ts";
+} from "#core/commands/idle-scaling.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId, ServiceId } from "#core/model/ids.ts";
+import type { ActivityFrame } from "#core/protocol/frames.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /** Time between checks. The controller checks regularly, because a disconnected node may have returned. */

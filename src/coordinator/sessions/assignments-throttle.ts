@@ -1,7 +1,7 @@
 // Sends changed assignments (the tasks to run) in time slices, because one commit can affect hundreds of nodes. With
 // few nodes they are sent immediately.
 
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";
 import { runInSlices } from "./time-slices.ts";
 

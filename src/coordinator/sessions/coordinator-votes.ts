@@ -3,19 +3,14 @@
 // coordinator exits. While the vote is undecided, the coordinator keeps no session with a node open, so nothing is
 // sent, replaced or deleted based on possibly stale data.
 
-import {
-  type Acceptance,
-  type CoordinatorPause,
-  type NodeVote,
-  evaluateAcceptance,
-} from "../../core/lease/acceptance.ts";
-import { isEdgeNode } from "../../core/facts/sites.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
-import type { Log } from "../../ports/log.ts";
-import { STATE_DIR } from "../../ssh/paths.ts";
+import { type Acceptance, type CoordinatorPause, type NodeVote, evaluateAcceptance } from "#core/lease/acceptance.ts";
+import { isEdgeNode } from "#core/facts/sites.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import { STATE_BACKUPS_FOLDER } from "#core/model/state-backup.ts";
+import type { Log } from "#ports/log.ts";
+import { STATE_DIR } from "#ssh/paths.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import { nodeEvent } from "./report-batcher.ts";
 

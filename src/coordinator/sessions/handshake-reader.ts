@@ -1,10 +1,10 @@
 // Reads the agent's frames during the handshake of a session, and converts a refusal or a timeout to an error.
 
-import { DavitError, type ErrorCode } from "../../core/model/errors.ts";
-import { scaledTimeoutMs } from "../../core/model/lease.ts";
-import type { AgentFrame, RefuseFrame } from "../../core/protocol/frames.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { ControlStream } from "../../ports/node-session.ts";
+import { DavitError, type ErrorCode } from "#core/model/errors.ts";
+import { scaledTimeoutMs } from "#core/model/lease.ts";
+import type { AgentFrame, RefuseFrame } from "#core/protocol/frames.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ControlStream } from "#ports/node-session.ts";
 
 /** Timeout for the handshake in the main site. An agent that takes longer is hung, and a retry is cheap. */
 export const HANDSHAKE_TIMEOUT_MS = 5_000;

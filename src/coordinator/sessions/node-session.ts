@@ -3,13 +3,13 @@
 // tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
 // are passed to the `SessionEvents` callbacks.
 
-import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { supports } from "../../core/model/features.ts";
-import type { NodeId, TaskId } from "../../core/model/ids.ts";
-import { EDGE_OVERDUE_MS, type EpochHistory } from "../../core/model/lease.ts";
-import type { Node, TaskStatus } from "../../core/model/records.ts";
-import type { AppliedGenerations } from "../../core/model/world.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/sites.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { supports } from "#core/model/features.ts";
+import type { NodeId, TaskId } from "#core/model/ids.ts";
+import { EDGE_OVERDUE_MS, type EpochHistory } from "#core/model/lease.ts";
+import type { Node, TaskStatus } from "#core/model/records.ts";
+import type { AppliedGenerations } from "#core/model/world.ts";
 import {
   type AgentFrame,
   type ActivityFrame,
@@ -22,12 +22,12 @@ import {
   HANDSHAKE_VERSION,
   type ConfigRequest,
   type Welcome,
-} from "../../core/protocol/frames.ts";
-import { jsonBytes } from "../../core/model/sizes.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { ControlStream } from "../../ports/node-session.ts";
-import type { ConfirmPrimary } from "../../ports/pair.ts";
+} from "#core/protocol/frames.ts";
+import { jsonBytes } from "#core/model/sizes.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { ControlStream } from "#ports/node-session.ts";
+import type { ConfirmPrimary } from "#ports/pair.ts";
 import { type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
 import type { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import type { AssignmentSections } from "../documents/assignment-documents.ts";

@@ -2,11 +2,11 @@
 // the lease. The controller probes silent (unresponsive) nodes through other nodes, and records when a node is lost or
 // returns. The code in `core/lease` decides each node's presence: `ready`, `silent` or `lost`.
 
-import { leaseMsOf } from "../../core/facts/sites.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import { asId, type NodeId } from "../../core/model/ids.ts";
-import type { Change, EventDraft } from "../../core/model/records.ts";
-import { findCluster, type Presence, type State } from "../../core/model/world.ts";
+import { leaseMsOf } from "#core/facts/sites.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { Change, EventDraft } from "#core/model/records.ts";
+import { findCluster, type Presence, type State } from "#core/model/world.ts";
 import {
   hasFormerLeaseRunOut,
   heartbeatReceived,
@@ -18,8 +18,8 @@ import {
   startLeases,
   steadyContactMsOf,
   tickLeases,
-} from "../../core/lease/leases.ts";
-import type { Timer } from "../../ports/clock.ts";
+} from "#core/lease/leases.ts";
+import type { Timer } from "#ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { nodeEvent } from "./report-batcher.ts";
 

@@ -3,7 +3,7 @@
 // One round sends the same revision to all nodes, so that they can share the next update too. After a large round, the
 // throttle pauses. All changes that are committed meanwhile are sent as one update.
 
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";
 import { runInSlices, TIME_SLICE_MS } from "./time-slices.ts";
 

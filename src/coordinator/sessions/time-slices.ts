@@ -1,7 +1,7 @@
 // Runs many small jobs, such as one for each node, in short time slices. Heartbeats and API requests are handled in
 // between. With few nodes, all jobs run at once.
 
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** Maximum length of one time slice. Working for longer would noticeably delay requests. */
 export const TIME_SLICE_MS = 10;

@@ -3,14 +3,14 @@
 // coordinator's current start), which is the last entry of `epochHistory`.
 
 import packageJson from "../../../package.json" with { type: "json" };
-import type { EpochHistory } from "../../core/model/lease.ts";
-import type { BackupManifest, PackedBackup } from "../../core/model/backup.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { SerialQueue } from "../../core/model/serial-queue.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { DatabaseSnapshot } from "../../store/messages.ts";
-import { packBackup } from "../../store/pack-backup.ts";
-import { clusterOf } from "../../core/facts/nodes.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { BackupManifest, PackedBackup } from "#core/model/backup.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { DatabaseSnapshot } from "#store/messages.ts";
+import { packBackup } from "#store/pack-backup.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 
 export type BackupInput = {

@@ -13,8 +13,8 @@ import {
   MAX_SERIES,
   METRIC_LENGTH,
   SERIES_LENGTH,
-} from "../../core/usage/history.ts";
-import { replaceFile } from "../../disk/replace-file.ts";
+} from "#core/usage/history.ts";
+import { replaceFile } from "#disk/replace-file.ts";
 
 const FORMAT_VERSION = 2;
 /** The length of a series in each format. Format 1 lacks the last metric, the number of replicas. */

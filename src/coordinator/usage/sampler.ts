@@ -2,15 +2,15 @@
 // a recent reading is read twice. An unresponsive node delays the result by a few seconds at most, and is listed with
 // the reason.
 
-import { toIsoTime } from "../../api/view-helpers.ts";
-import type { UsageView } from "../../contract/usage.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { UsageReading } from "../../core/model/usage-counters.ts";
-import type { World } from "../../core/model/world.ts";
-import { parseReading } from "../../core/usage/reading.ts";
-import { canComputeRates, type NodeSample, usageView } from "../../core/usage/usage-view.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { toIsoTime } from "#api/view-helpers.ts";
+import type { UsageView } from "#contract/usage.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import type { UsageReading } from "#core/model/usage-counters.ts";
+import type { World } from "#core/model/world.ts";
+import { parseReading } from "#core/usage/reading.ts";
+import { canComputeRates, type NodeSample, usageView } from "#core/usage/usage-view.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /**
  * Time between the two readings of a node that has no recent reading. The kernel counts a host's CPU time in steps of

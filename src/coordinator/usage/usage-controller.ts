@@ -1,18 +1,18 @@
 // Measures resource usage once a minute for the history, and on demand for API requests. API requests get their own
 // readings, so they do not affect the history. Nothing here uses the commit queue.
 
-import { toIsoTime } from "../../api/view-helpers.ts";
-import type { UsageBackend } from "../../api/usage-backend.ts";
-import { isEdgeNode, pollIntervalMsOf } from "../../core/facts/sites.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "../../core/usage/history.ts";
-import { type ErrorsByRoute, trackRouteErrors } from "../../core/usage/route-errors.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { toIsoTime } from "#api/view-helpers.ts";
+import type { UsageBackend } from "#api/usage-backend.ts";
+import { isEdgeNode, pollIntervalMsOf } from "#core/facts/sites.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "#core/usage/history.ts";
+import { type ErrorsByRoute, trackRouteErrors } from "#core/usage/route-errors.ts";
+import type { Clock } from "#ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNodeCounters, type SamplerInput } from "./sampler.ts";
-import type { UsageView } from "../../contract/usage.ts";
+import type { UsageView } from "#contract/usage.ts";
 
 /** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;

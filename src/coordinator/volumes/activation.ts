@@ -4,19 +4,19 @@
 // data on another node. A `volumePin` records which nodes have a volume's data, and `store` runs volume operations on a
 // node.
 
-import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
-import { checkNotBlocked, hadGenerationOn, hadHistoryOn } from "../../core/facts/blocked-volumes.ts";
-import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
-import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
-import { DavitError, kindOf } from "../../core/model/errors.ts";
-import type { Node, Volume } from "../../core/model/records.ts";
-import { stagingName } from "../../core/model/staging-volume.ts";
-import type { VolumeReplica } from "../../core/model/volume-replica.ts";
-import type { UnfinishedMove, VolumeTransfer } from "../../core/model/volume-transfer.ts";
-import type { State } from "../../core/model/world.ts";
-import { type ActivateRequest, type StagedContent } from "../../core/protocol/volume-store-calls.ts";
+import { replacedDataName } from "#core/commands/volumes/replaced-data.ts";
+import { checkNotBlocked, hadGenerationOn, hadHistoryOn } from "#core/facts/blocked-volumes.ts";
+import { volumeReplicaOf } from "#core/facts/volume-replicas.ts";
+import { type DataHistory, includesGeneration, nextLineage } from "#core/model/data-history.ts";
+import { DavitError, kindOf } from "#core/model/errors.ts";
+import type { Node, Volume } from "#core/model/records.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import type { VolumeReplica } from "#core/model/volume-replica.ts";
+import type { UnfinishedMove, VolumeTransfer } from "#core/model/volume-transfer.ts";
+import type { State } from "#core/model/world.ts";
+import { type ActivateRequest, type StagedContent } from "#core/protocol/volume-store-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
-import { copyOn, holdersOf, pinOf } from "../../core/facts/copies.ts";
+import { copyOn, holdersOf, pinOf } from "#core/facts/copies.ts";
 
 export type ActivationClient = Pick<VolumeStoreClient, "assignRole" | "swapInStagedData">;
 

@@ -4,11 +4,11 @@
 // folder. The target node reports the IDs of its folders (`folderIds`), so that the source node can find the listing to
 // compare with.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { ScanResult, CopyNames, SendStep, DiskSpace } from "../../core/protocol/volume-transfer-calls.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { installPackages } from "../../ssh/bootstrap/engine.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import type { ScanResult, CopyNames, SendStep, DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { installPackages } from "#ssh/bootstrap/engine.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";
 import type { PeerPipe } from "./peer-pipes.ts";
 

@@ -1,6 +1,6 @@
 // Defines the pipe between programs on two nodes that older agents need, because they have no volume operations.
 
-import type { Node } from "../../core/model/records.ts";
+import type { Node } from "#core/model/records.ts";
 
 export type Program = { readonly node: Node; readonly argv: readonly string[] };
 /** The program reads the bytes in `stdinPrefix` first, and then the other program's output. */

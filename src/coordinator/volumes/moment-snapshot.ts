@@ -1,16 +1,16 @@
 // Creates the snapshot of one moment, or else a live one. Each attempt is a snapshot that is marked as incomplete. Only
 // the one that has passed its check loses that mark, so no crash can leave a wrong snapshot that claims one moment.
 
-import type { MomentResult } from "../../core/backups/moments.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
+import type { MomentResult } from "#core/backups/moments.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Snapshot, SnapshotResult } from "#core/model/volume-backup.ts";
 import type {
   BackupHooks,
   ResticInput,
   ResticOperation,
   ResticResult,
   SnapshotRequest,
-} from "../../core/protocol/backup-calls.ts";
+} from "#core/protocol/backup-calls.ts";
 import type { HoldMoment, ReadAtOneMoment } from "./shared-moments.ts";
 
 export type MomentRepository = {

@@ -3,13 +3,13 @@
 // three times as much CPU time.
 
 import { PassThrough } from "node:stream";
-import { siteOf } from "../../core/facts/sites.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { PeerListener, PeerRoute } from "../../core/protocol/peer-route.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import type { SshKeyPair } from "../../ssh/key-pair.ts";
+import { siteOf } from "#core/facts/sites.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import type { PeerListener, PeerRoute } from "#core/protocol/peer-route.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { SshKeyPair } from "#ssh/key-pair.ts";
 import { waitForDrain } from "../agent-client/host-stream.ts";
 import { DirectConnectionError, runToCompletion, type OperationOptions } from "../agent-client/volume-operations.ts";
 

@@ -1,7 +1,7 @@
 // Defines the calls that keep a volume's second copy, for agents of this release and of earlier ones.
 
-import type { VolumeId } from "../../core/model/ids.ts";
-import type { Node, Volume } from "../../core/model/records.ts";
+import type { VolumeId } from "#core/model/ids.ts";
+import type { Node, Volume } from "#core/model/records.ts";
 
 export type VolumeReplicaClient = {
   /**

@@ -2,11 +2,7 @@
 // backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
-import {
-  foreignSnapshotWarning,
-  newestForeignSnapshot,
-  seenSnapshotIds,
-} from "../../core/backups/foreign-snapshots.ts";
+import { foreignSnapshotWarning, newestForeignSnapshot, seenSnapshotIds } from "#core/backups/foreign-snapshots.ts";
 import {
   emptyVolumeErrorMessage,
   failedSnapshotIds,
@@ -14,16 +10,16 @@ import {
   isWrongPassword,
   NO_REPOSITORY_PATTERN,
   WRONG_PASSWORD_ADVICE,
-} from "../../core/backups/volume-backups.ts";
-import type { BackupMeasures } from "../../core/backups/plan-backup.ts";
-import { recentBackups, withRecentDays } from "../../core/backups/recent-backups.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { BackupStorage, Snapshot, SnapshotResult } from "../../core/model/volume-backup.ts";
-import type { Retention, SnapshotRequest } from "../../core/protocol/backup-calls.ts";
+} from "#core/backups/volume-backups.ts";
+import type { BackupMeasures } from "#core/backups/plan-backup.ts";
+import { recentBackups, withRecentDays } from "#core/backups/recent-backups.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import type { BackupStorage, Snapshot, SnapshotResult } from "#core/model/volume-backup.ts";
+import type { Retention, SnapshotRequest } from "#core/protocol/backup-calls.ts";
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
 import { cleanSecrets, legacyPassword, passwordsOf } from "./restic-secrets.ts";
-import type { VerifyOptions, VerifyResult } from "../../core/protocol/verify-calls.ts";
+import type { VerifyOptions, VerifyResult } from "#core/protocol/verify-calls.ts";
 import { type CreatedSnapshot, createSnapshotOfMoment, type MomentRepository } from "./moment-snapshot.ts";
 import type { ReadAtOneMoment } from "./shared-moments.ts";
 

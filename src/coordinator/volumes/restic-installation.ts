@@ -1,10 +1,10 @@
 // Installs restic from the packages of a node's Linux distribution when it is first needed. Also finds a repository
 // format that restic can read on all nodes.
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { isResticAtLeast } from "../../core/protocol/restic-output.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { installPackages } from "../../ssh/bootstrap/engine.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { isResticAtLeast } from "#core/protocol/restic-output.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { installPackages } from "#ssh/bootstrap/engine.ts";
 
 /** The minor version of restic (0.14) that introduced repository format 2, which adds compression. */
 const FIRST_MINOR_VERSION_WITH_FORMAT_2 = 14;

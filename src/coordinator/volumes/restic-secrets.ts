@@ -2,9 +2,9 @@
 // ends with a line break. If the file came from Windows, it may also start with a byte order mark. Users do not intend
 // these characters to be part of the password. Also replaces a recovery key, which no node may get. Pure.
 
-import { asRecoveryKey, recoveryPassword } from "../../auth/recovery-key.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";
+import { asRecoveryKey, recoveryPassword } from "#auth/recovery-key.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { SSH_KEY_VARIABLE } from "#core/model/volume-backup.ts";
 import type { BackupTarget } from "./repository-client.ts";
 
 /** Environment variables with Base64 values. */

@@ -1,8 +1,8 @@
 // Lets backups read their volumes at one moment, and tries again with more copies if a file has changed meanwhile.
 // Backups that start together and belong to one service wait for each other, so that one pause serves them all.
 
-import { MAX_PAUSES, type MomentResult } from "../../core/backups/moments.ts";
-import type { MomentFailure, MomentOutcome, MomentRequest } from "../../core/protocol/moment-calls.ts";
+import { MAX_PAUSES, type MomentResult } from "#core/backups/moments.ts";
+import type { MomentFailure, MomentOutcome, MomentRequest } from "#core/protocol/moment-calls.ts";
 
 /** The node holds the moment until `use` has ended. */
 export type HoldMoment = <Result>(

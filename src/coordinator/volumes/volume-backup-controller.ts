@@ -2,21 +2,21 @@
 // safely be interrupted and repeated, so it continues after a coordinator restart. A `readiness` holds either the
 // reason why a run cannot proceed, or the volume, node and repository to use.
 
-import { recoveryPassword } from "../../auth/recovery-key.ts";
-import { volumesUsingSecret } from "../../core/commands/secret-users.ts";
-import { dataNodesOf, nodesWith, pinOf } from "../../core/facts/copies.ts";
-import { backupHooksOf } from "../../core/commands/volumes/volume-settings.ts";
-import { checkForeignBackups } from "../../core/backups/ownership.ts";
-import { isLossReported, isListingDue, type ListingAttempt } from "../../core/backups/presence.ts";
+import { recoveryPassword } from "#auth/recovery-key.ts";
+import { volumesUsingSecret } from "#core/commands/secret-users.ts";
+import { dataNodesOf, nodesWith, pinOf } from "#core/facts/copies.ts";
+import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
+import { checkForeignBackups } from "#core/backups/ownership.ts";
+import { isLossReported, isListingDue, type ListingAttempt } from "#core/backups/presence.ts";
 import {
   repositoryAccess,
   backupSecrets,
   checkKeysAreNotEmpty,
   ensureDefaultPassword,
   isRandomPassword,
-} from "../../core/commands/volumes/backup-secrets.ts";
-import type { CommandContext } from "../../core/commands/command.ts";
-import { hasConfinedWriter } from "../../core/facts/confined-stacks.ts";
+} from "#core/commands/volumes/backup-secrets.ts";
+import type { CommandContext } from "#core/commands/command.ts";
+import { hasConfinedWriter } from "#core/facts/confined-stacks.ts";
 import {
   outdatedNodeOf,
   readableRepositoryCandidates,
@@ -26,34 +26,28 @@ import {
   nextDueMs,
   backupReadiness,
   startDueBackups,
-} from "../../core/commands/volumes/due-backups.ts";
-import {
-  beginBackup,
-  heldUntilMs,
-  planBackup,
-  repositoryCreation,
-  settleBackup,
-} from "../../core/backups/plan-backup.ts";
+} from "#core/commands/volumes/due-backups.ts";
+import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
 import {
   isRepositoryCheckDue,
   listingFailure,
   recordListing,
   recordRepositoryCheck,
   repositoryCheckKey,
-} from "../../core/commands/volumes/repository-checks.ts";
+} from "#core/commands/volumes/repository-checks.ts";
 import {
   isRepositoryMissing,
   failurePeriodOf,
   backupRecordOf,
   repositoryOf,
   ownsRepository,
-} from "../../core/backups/volume-backups.ts";
-import { sftpNodeOf } from "../../core/backups/repository-nodes.ts";
-import { nodesAroundTasks, nodeName } from "../../core/facts/nodes.ts";
-import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
-import type { NodeId, VolumeId } from "../../core/model/ids.ts";
-import type { Volume } from "../../core/model/records.ts";
-import type { SecretValue } from "../../core/model/secret.ts";
+} from "#core/backups/volume-backups.ts";
+import { sftpNodeOf } from "#core/backups/repository-nodes.ts";
+import { nodesAroundTasks, nodeName } from "#core/facts/nodes.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/model/errors.ts";
+import type { NodeId, VolumeId } from "#core/model/ids.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { SecretValue } from "#core/model/secret.ts";
 import {
   type BackupRun,
   type BackupSource,
@@ -61,8 +55,8 @@ import {
   type Snapshot,
   type VolumeBackup,
   PASSWORD_SECRET,
-} from "../../core/model/volume-backup.ts";
-import { applyChanges, copyState, type State, volumeByName } from "../../core/model/world.ts";
+} from "#core/model/volume-backup.ts";
+import { applyChanges, copyState, type State, volumeByName } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
@@ -74,10 +68,10 @@ import {
   recordBackup,
   recordRunFailure,
   recordWaitReason,
-} from "../../core/commands/volumes/backup-results.ts";
-import { type MomentPlan, planMoment, settleMoment } from "../../core/backups/moments.ts";
+} from "#core/commands/volumes/backup-results.ts";
+import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
 import { type ReadAtOneMoment, SharedMoments } from "./shared-moments.ts";
-import { recordVerification, verifyOptionsOf } from "../../core/commands/volumes/verification.ts";
+import { recordVerification, verifyOptionsOf } from "#core/commands/volumes/verification.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;

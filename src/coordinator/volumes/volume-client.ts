@@ -1,17 +1,17 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
-import { DavitError, ignoreNotFound, reasonOf } from "../../core/model/errors.ts";
-import type { Node, Volume } from "../../core/model/records.ts";
-import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
-import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
-import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
-import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
-import { continuedOldCopies, listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
+import { DavitError, ignoreNotFound, reasonOf } from "#core/model/errors.ts";
+import type { Node, Volume } from "#core/model/records.ts";
+import { parseStagingName, stagingName } from "#core/model/staging-volume.ts";
+import { withholdEndUntilSuccess } from "#core/protocol/tar-validation.ts";
+import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
+import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "#core/protocol/volume-transfer-calls.ts";
+import { continuedOldCopies, listVolumes, volumeSizes } from "#ssh/volumes/host-volumes.ts";
 import type { HostStream } from "../agent-client/host-stream.ts";
 import { runToCompletion } from "../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
 import type { NodePipe } from "./legacy-pipe.ts";
-import { type ListedFile, MAX_LISTING_BYTES } from "../../core/volumes/folder-changes.ts";
+import { type ListedFile, MAX_LISTING_BYTES } from "#core/volumes/folder-changes.ts";
 
 export type VolumeClient = {
   /**

@@ -2,8 +2,8 @@
 // `VolumeClients`. The coordinator passes clients for real nodes, and the simulator passes fakes. The `store` client
 // lists a node's volumes and swaps copied data into them. The `replicas` client syncs standby copies of volumes.
 
-import { nodeSupports } from "../../core/model/features.ts";
-import type { Node } from "../../core/model/records.ts";
+import { nodeSupports } from "#core/model/features.ts";
+import type { Node } from "#core/model/records.ts";
 import type { Controller, ControllerContext } from "../controllers/controller.ts";
 import { NodeSlots } from "./node-slots.ts";
 import type { VolumeReplicaClient } from "./replica-calls.ts";

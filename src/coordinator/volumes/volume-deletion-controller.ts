@@ -3,16 +3,16 @@
 // if it has meanwhile become the only copy. The nodes are asked right before a deletion, because the coordinator's records
 // can be half a minute old.
 
-import { recordDataDeleted, recordDeletionFailure } from "../../core/commands/volumes/volume-deletions.ts";
-import { isNodeAway } from "../../core/facts/nodes.ts";
-import { createdNodesOf, dataNodesOf, nodesWith } from "../../core/facts/copies.ts";
-import { changeSinceRequest, type FilesSince } from "../../core/facts/waiting-deletions.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { NodeId } from "../../core/model/ids.ts";
-import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { StoredVolume } from "../../core/protocol/volume-store-calls.ts";
-import { type Inventory, withoutRecreatedVolumes } from "../../core/volumes/inventory.ts";
+import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
+import { isNodeAway } from "#core/facts/nodes.ts";
+import { createdNodesOf, dataNodesOf, nodesWith } from "#core/facts/copies.ts";
+import { changeSinceRequest, type FilesSince } from "#core/facts/waiting-deletions.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { PendingDataDeletion } from "#core/model/host-leftovers.ts";
+import type { Node } from "#core/model/records.ts";
+import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
+import { type Inventory, withoutRecreatedVolumes } from "#core/volumes/inventory.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, slotsFor } from "./node-slots.ts";
@@ -26,7 +26,7 @@ import {
   mayBeNewVolume,
   pinOfCurrentData,
   recordMountedByUser,
-} from "../../core/commands/volumes/delayed-deletions.ts";
+} from "#core/commands/volumes/delayed-deletions.ts";
 
 export type VolumeDeletionControllerInput = {
   readonly slots: NodeSlots;

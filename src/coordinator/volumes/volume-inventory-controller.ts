@@ -4,21 +4,21 @@
 // also writes each copy's new role, such as "primary", to its history. Tasks have to wait for this controller only if
 // the coordinator was restored from a backup.
 
-import { clusterOf } from "../../core/facts/nodes.ts";
-import { pollIntervalMsOf } from "../../core/facts/sites.ts";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { IdSource, NodeId } from "../../core/model/ids.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
-import type { AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { pollIntervalMsOf } from "#core/facts/sites.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { IdSource, NodeId } from "#core/model/ids.ts";
+import type { Node } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
+import type { AssignRoleRequest } from "#core/protocol/volume-store-calls.ts";
 import {
   type Inventories,
   type Inventory,
   inventoryCacheKeys,
   withoutRecreatedVolumes,
-} from "../../core/volumes/inventory.ts";
-import { pendingRoleAssignments } from "../../core/volumes/pending-roles.ts";
-import { reconcileInventories } from "../../core/volume-history/reconcile-inventories.ts";
+} from "#core/volumes/inventory.ts";
+import { pendingRoleAssignments } from "#core/volumes/pending-roles.ts";
+import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";

@@ -4,8 +4,8 @@
 // previous replica intact, and the next attempt resumes the sync. `client` runs syncs on the nodes. `store` lists the
 // nodes' volumes and activates copied data, which means that the data replaces the previous replica.
 
-import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
-import { endFirstCopyAndKeepData } from "../../core/commands/volumes/unfinished-moves.ts";
+import { shouldAutoPromote, autoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
+import { endFirstCopyAndKeepData } from "#core/commands/volumes/unfinished-moves.ts";
 import {
   planVolumeReplicas,
   recordActivationFailure,
@@ -14,23 +14,23 @@ import {
   recordReplicaSynced,
   nextReplicaAction,
   type ReplicaAction,
-} from "../../core/commands/volumes/volume-replicas.ts";
-import { ownedStagingNames } from "../../core/facts/staging-volumes.ts";
-import { isAbandonedFirstCopy } from "../../core/facts/volume-replicas.ts";
-import type { DataHistory } from "../../core/model/data-history.ts";
-import { isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
-import { nodeSupports } from "../../core/model/features.ts";
-import type { Node, Volume } from "../../core/model/records.ts";
-import { stagingName } from "../../core/model/staging-volume.ts";
-import type { VolumeReplica } from "../../core/model/volume-replica.ts";
-import type { State, World } from "../../core/model/world.ts";
-import { earlierReplicaTimeMs, lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
+} from "#core/commands/volumes/volume-replicas.ts";
+import { ownedStagingNames } from "#core/facts/staging-volumes.ts";
+import { isAbandonedFirstCopy } from "#core/facts/volume-replicas.ts";
+import type { DataHistory } from "#core/model/data-history.ts";
+import { isNoSpaceError, reasonOf } from "#core/model/errors.ts";
+import { nodeSupports } from "#core/model/features.ts";
+import type { Node, Volume } from "#core/model/records.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import type { VolumeReplica } from "#core/model/volume-replica.ts";
+import type { State, World } from "#core/model/world.ts";
+import { earlierReplicaTimeMs, lostReplicaVolumes } from "#core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
 import type { VolumeReplicaClient } from "./replica-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
-import { nodesWith, pinOf } from "../../core/facts/copies.ts";
+import { nodesWith, pinOf } from "#core/facts/copies.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /**

@@ -1,20 +1,20 @@
 // Calls a node's agent to list its volumes, to update a volume's history, and to swap newly copied data into a volume.
 // The history is stored with the data and shows whether that data is current.
 
-import type { DataHistory } from "../../core/model/data-history.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import { nodeSupports } from "../../core/model/features.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { State } from "../../core/model/world.ts";
+import type { DataHistory } from "#core/model/data-history.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { nodeSupports } from "#core/model/features.ts";
+import type { Node } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 import type {
   ActivateRequest,
   ActivateResponse,
   AssignRoleRequest,
   CheckFilesRequest,
   CheckFilesResponse,
-} from "../../core/protocol/volume-store-calls.ts";
-import type { Inventory } from "../../core/volumes/inventory.ts";
-import { listVolumes } from "../../ssh/volumes/host-volumes.ts";
+} from "#core/protocol/volume-store-calls.ts";
+import type { Inventory } from "#core/volumes/inventory.ts";
+import { listVolumes } from "#ssh/volumes/host-volumes.ts";
 import { createAgentShell } from "../agent-client/agent-shell.ts";
 import type { AgentClient } from "../agent-client/client.ts";
 

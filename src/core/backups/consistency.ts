@@ -1,6 +1,6 @@
 // Puts into words whether a backup shows one moment, for lists and for the question before a restore. Pure.
 
-import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
+import type { SnapshotView, VolumeBackupView } from "#contract/backups.ts";
 import type { BackupSpec } from "../model/service-spec.ts";
 
 const LABELS = { moment: "one moment", live: "live files", before: "prepared by 'before'" } as const;

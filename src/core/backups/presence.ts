@@ -1,7 +1,7 @@
 // Tracks whether a volume's last backup still exists. A host can be reinstalled, a folder deleted or a bucket emptied, so
 // the repository is listed from time to time. The record of a missing backup stays, because its disk may return. Pure.
 
-import type { MissingBackupCause } from "../../contract/backups.ts";
+import type { MissingBackupCause } from "#contract/backups.ts";
 import { isRepositoryMissing, isSameSnapshot } from "./volume-backups.ts";
 import { parseRepository } from "../model/backup-repository.ts";
 import type { NodeId } from "../model/ids.ts";

@@ -1,6 +1,6 @@
 // Decides which volumes should have a backup, and whether a backup would survive the loss of its volume's node. Pure.
 
-import type { VolumeBackupView } from "../../contract/backups.ts";
+import type { VolumeBackupView } from "#contract/backups.ts";
 import { dataNodesOf, isGlobalService, pinOf } from "../facts/copies.ts";
 import { specOf } from "../facts/current-version.ts";
 import { isNodeAway } from "../facts/nodes.ts";

@@ -1,7 +1,7 @@
 // Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
 // damaged, and which failures still need attention. Pure.
 
-import type { VolumeBackupView } from "../../contract/backups.ts";
+import type { VolumeBackupView } from "#contract/backups.ts";
 import type { VolumeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";

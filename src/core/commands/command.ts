@@ -1,7 +1,7 @@
 // Defines commands. A command is a pure function that maps the committed state to the changes for one request, or
 // throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
-import type { StackInputs, VersionSource } from "../../contract/service-spec.ts";
+import type { StackInputs, VersionSource } from "#contract/service-spec.ts";
 import type { NextRunTime } from "../model/job.ts";
 import type { IdSource, NodeId } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind, CurrentListener } from "../model/records.ts";

@@ -1,7 +1,7 @@
 // Defines the commands for named configs. Changing the contents creates a new version of each service that mounts
 // them. Pure.
 
-import type { ConfigRequest } from "../../contract/configs.ts";
+import type { ConfigRequest } from "#contract/configs.ts";
 import { specOf } from "../facts/current-version.ts";
 import { StackScope } from "../grants/stack-scope.ts";
 import { clusterOf, putCluster } from "../facts/nodes.ts";

@@ -1,7 +1,7 @@
 // Creates or replaces one service from its whole specification. Unlike a deployment of a stack, it changes no existing
 // volume or network, takes its configs from the stored ones, and allows a service without a stack. Pure.
 
-import type { ServiceRequest } from "../../contract/services.ts";
+import type { ServiceRequest } from "#contract/services.ts";
 import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { specOf } from "../facts/current-version.ts";
 import { usedConfigIds } from "../facts/used-configs.ts";

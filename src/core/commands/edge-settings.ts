@@ -1,7 +1,7 @@
 // Checks and applies changes of a node's gateway address, and of an edge node's site, lease and bandwidth. A gateway is
 // the only way to an edge node, so a change that would leave an edge node without one needs `force`. Pure.
 
-import type { NodePatch } from "../../contract/nodes.ts";
+import type { NodePatch } from "#contract/nodes.ts";
 import { isStoredAsLost } from "../facts/nodes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 import { gatewaysOf, hasReached, isEdgeNode, leaseMsOf, MAIN_SITE, withLease } from "../facts/sites.ts";

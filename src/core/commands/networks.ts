@@ -1,6 +1,6 @@
 // Defines the commands that create and remove one network, outside a deployment. Pure.
 
-import type { NetworkRequest } from "../../contract/networks.ts";
+import type { NetworkRequest } from "#contract/networks.ts";
 import { specOf } from "../facts/current-version.ts";
 import { DavitError } from "../model/errors.ts";
 import type { Network } from "../model/records.ts";

@@ -13,7 +13,7 @@ import {
 } from "../model/mesh-endpoint.ts";
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
-import type { NodePatch } from "../../contract/nodes.ts";
+import type { NodePatch } from "#contract/nodes.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { requiresManager } from "../facts/constraint.ts";
 import { type Command, type CommandOutcome, eventOf, outcomeOf, standardEvent, unchanged } from "./command.ts";

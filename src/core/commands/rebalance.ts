@@ -1,7 +1,7 @@
 // Starts a rebalance by saving the planned task moves on their services. The scheduler then performs them one after the
 // other. Pure.
 
-import type { MoveView, RebalanceView } from "../../contract/tasks.ts";
+import type { MoveView, RebalanceView } from "#contract/tasks.ts";
 import { DavitError } from "../model/errors.ts";
 import { asId, type ServiceId } from "../model/ids.ts";
 import type { Move } from "../model/move.ts";

@@ -8,7 +8,7 @@ import type { Service } from "../model/records.ts";
 import { isRunSkipped } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import type { DeployStepView } from "../../contract/stacks.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
 import type { ChangeSet } from "./change-set.ts";
 import { standardEvent } from "./command.ts";
 

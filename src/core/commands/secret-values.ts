@@ -1,6 +1,6 @@
 // Finds and stores the values of secrets, and writes their IDs into a service's specification.
 
-import type { DeployStepView } from "../../contract/stacks.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { Secret, SecretValue } from "../model/secret.ts";
 import type { ContainerSpec, ServiceSpec } from "../model/service-spec.ts";

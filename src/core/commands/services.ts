@@ -11,7 +11,7 @@ import { optionalField } from "../model/optional-field.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { hasSameSpec } from "../model/spec-hash.ts";
-import type { ServicePatch } from "../../contract/services.ts";
+import type { ServicePatch } from "#contract/services.ts";
 import { withoutIdleReplicas, desiredReplicas } from "../model/scale.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { checkWithinBounds } from "./checks/check-autoscale.ts";

@@ -1,7 +1,7 @@
 // Defines the commands that record why a cluster lacks the protection of a standby, and whether the user accepts that.
 // Only a missing machine can be accepted. A standby that does not work must be repaired or removed. Pure.
 
-import type { StandbyView } from "../../contract/standby.ts";
+import type { StandbyView } from "#contract/standby.ts";
 import { clusterOf, putCluster } from "../facts/nodes.ts";
 import { mainSiteNodes } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";

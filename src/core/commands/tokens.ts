@@ -1,7 +1,7 @@
 // Defines the commands for user tokens. Only a record is stored, which is looked up by the token's ID (the JWT claim
 // `jti`) each time the token is used. The token itself is signed after the commit and never stored. Pure.
 
-import type { TokenRequest } from "../../contract/access.ts";
+import type { TokenRequest } from "#contract/access.ts";
 import { DavitError } from "../model/errors.ts";
 import type { UserToken } from "../model/records.ts";
 import { isStackPattern, STACK_NAME_RULE } from "../model/stack-name.ts";

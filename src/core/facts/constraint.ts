@@ -3,7 +3,7 @@
 // are user input, so matching must stay fast: its worst-case time is proportional to the pattern's length multiplied by
 // the value's length. Pure.
 
-import { NODE_ROLES } from "../../contract/constants.ts";
+import { NODE_ROLES } from "#contract/constants.ts";
 import { MAIN_SITE, siteOf } from "./sites.ts";
 import { ownValue } from "../model/own-value.ts";
 import { assertNever } from "../model/invariant.ts";

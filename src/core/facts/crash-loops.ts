@@ -1,7 +1,7 @@
 // Records the recent failures of a task, and detects crash loops from them. An agent reports only the current attempt
 // (the task's latest start). Without this history, a task that keeps crashing would look healthy while it runs. Pure.
 
-import type { TaskFailureCause } from "../../contract/constants.ts";
+import type { TaskFailureCause } from "#contract/constants.ts";
 import type { Service, Task, TaskStatus } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { failedAttempts, failureCauseOf, hasExhaustedRetries, isCompleted } from "./tasks.ts";

@@ -2,7 +2,7 @@
 // the patterns match what those releases wrote, and never change. Decisions in new code use a field, or the `kind` of
 // an error. Pure.
 
-import type { ErrorKind, TaskFailureCause } from "../../contract/constants.ts";
+import type { ErrorKind, TaskFailureCause } from "#contract/constants.ts";
 import type { ServiceVersion, SupersedeCause } from "../model/records.ts";
 import type { BackupFailureCause } from "../model/volume-backup.ts";
 import { startFailureCause } from "./docker-errors.ts";

@@ -1,7 +1,7 @@
 // Builds the warnings for continuing with a volume's second copy: what that copy lacks, and where newer data is. Pure.
 
-import type { NodeView } from "../../contract/nodes.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { newerOldCopyWarnings } from "./restore-warnings.ts";
 
 type Surroundings = {

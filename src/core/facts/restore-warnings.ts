@@ -2,8 +2,8 @@
 // may lack newer data. Such a restore is not refused, because the user may change constraints or restore the other
 // volumes afterwards. Pure.
 
-import type { ServiceExplainView } from "../../contract/services.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { ServiceExplainView } from "#contract/services.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 
 /** Describes a backup from before a promotion, an import, a restore or `volume use`. */
 export const EARLIER_DATA_NOTE = "from before the volume's data was last replaced";

@@ -3,7 +3,7 @@
 // Otherwise the services and addresses are compared. The CLI makes this comparison, because only it knows where the
 // name came from, and it must ask before it builds images under that name. Pure.
 
-import type { StackProject } from "../../contract/service-spec.ts";
+import type { StackProject } from "#contract/service-spec.ts";
 import { isServerlessFunction } from "../model/function.ts";
 
 /** `routes` are host names with their paths. `ports` are published ports. */

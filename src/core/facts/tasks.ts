@@ -4,7 +4,7 @@
 // limit for running without contact with the coordinator. Its replacement is delayed until that lease has expired,
 // allowing for clock drift (Gray and Cheriton, 1989). Pure.
 
-import type { TaskFailureCause } from "../../contract/constants.ts";
+import type { TaskFailureCause } from "#contract/constants.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";

@@ -2,7 +2,7 @@
 // says whether the setting is allowed, is refused, or needs a grant (a permission from an admin). The rules for
 // container settings are in container-rules.ts. Pure.
 
-import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
 import { hasDriverSettings } from "../facts/removed-volumes.ts";
 import { parseRepository, S3_KEY_VARIABLES } from "../model/backup-repository.ts";
 import { grantOf, isGranted } from "../model/grants.ts";

@@ -2,10 +2,10 @@
 // them as problem+json, and the CLI prints them as two lines. Codes are part of the public interface: add new ones, but
 // never rename one.
 
-import type { ErrorCode, ErrorKind } from "../../contract/constants.ts";
-import type { NodeView } from "../../contract/nodes.ts";
+import type { ErrorCode, ErrorKind } from "#contract/constants.ts";
+import type { NodeView } from "#contract/nodes.ts";
 
-export type { ErrorCode, ErrorKind } from "../../contract/constants.ts";
+export type { ErrorCode, ErrorKind } from "#contract/constants.ts";
 
 /**
  * One of several problems in an error. `at` is its position in a file; `where` names the key, preflight check or

@@ -2,7 +2,7 @@
 // may give that name to another image. Services use the image's reference instead: a longer name that contains the
 // manifest's digest, and so always means the same content. Pure.
 
-import type { ImageBuild } from "../../contract/service-spec.ts";
+import type { ImageBuild } from "#contract/service-spec.ts";
 
 /**
  * The prefix of references to stored images. This host cannot exist (RFC 6761), so no engine ever pulls these images

@@ -2,9 +2,9 @@
 // part of the task template, so a changed route replaces no task. Absent options have their default value. Pure.
 
 import { isAddressOrNetwork, overlaps } from "./ip-address.ts";
-import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts";
+import type { IngressOptions, IngressSpec } from "#contract/ingress-spec.ts";
 
-export type { IngressOptions, IngressSpec, IngressTls } from "../../contract/ingress-spec.ts";
+export type { IngressOptions, IngressSpec, IngressTls } from "#contract/ingress-spec.ts";
 
 /** The load balancers that may name their clients: with the PROXY protocol, or else in HTTP headers. */
 export type TrustedProxies = {

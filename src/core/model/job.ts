@@ -1,10 +1,10 @@
 // Defines the records of jobs, which are services that run to completion: one record per run, and the planner's state
 // for each job. Pure.
 
-import type { JobSchedule } from "../../contract/service-spec.ts";
+import type { JobSchedule } from "#contract/service-spec.ts";
 import type { Id, NodeId, ServiceId } from "./ids.ts";
 
-export type { JobSchedule, JobSpec, ConcurrencyPolicy } from "../../contract/service-spec.ts";
+export type { JobSchedule, JobSpec, ConcurrencyPolicy } from "#contract/service-spec.ts";
 
 export const MAX_RUN_HISTORY = 100;
 /**

@@ -1,10 +1,10 @@
 // Defines the limits that keep one stack or token from filling the coordinator or reserving the nodes, and finds the
 // value that applies to a stack. Pure.
 
-import type { LimitName } from "../../contract/constants.ts";
+import type { LimitName } from "#contract/constants.ts";
 import { matchesStack } from "./stack-name.ts";
 
-export { LIMIT_NAMES, type LimitName } from "../../contract/constants.ts";
+export { LIMIT_NAMES, type LimitName } from "#contract/constants.ts";
 
 const MIB = 1024 ** 2;
 const GIB = 1024 ** 3;

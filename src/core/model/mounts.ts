@@ -9,8 +9,8 @@ export type {
   SecretMount,
   TmpfsMount,
   VolumeMount,
-} from "../../contract/container.ts";
-export { MAX_CONFIG_BYTES } from "../../contract/constants.ts";
+} from "#contract/container.ts";
+export { MAX_CONFIG_BYTES } from "#contract/constants.ts";
 
 /** The name prefix of the volumes that an agent creates for the VOLUME instructions in a task's image. */
 export const IMAGE_VOLUME_PREFIX = "davit-image-volume.";

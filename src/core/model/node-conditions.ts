@@ -3,7 +3,7 @@
 // all agents. Each condition has a reason, a remedy, a metric, and events for its start and end. Pure.
 
 import { describeIngressChoices } from "./ingress-label.ts";
-import { NODE_CONDITIONS } from "../../contract/constants.ts";
+import { NODE_CONDITIONS } from "#contract/constants.ts";
 import type { WallMs } from "./ids.ts";
 
 const LOWEST_PRIORITY_EFFECT = "the node is the last choice for new tasks";

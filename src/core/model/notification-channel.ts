@@ -1,7 +1,7 @@
 // Defines a notification channel: a destination to which davit reports problems, or a URL that it pings. Channels are
 // stored in the cluster's record. Earlier releases preserve that field, so channels survive a downgrade. Pure.
 
-import type { NotificationChannelKind } from "../../contract/constants.ts";
+import type { NotificationChannelKind } from "#contract/constants.ts";
 import type { WallMs } from "./ids.ts";
 
 export type NotificationChannel = {

@@ -4,8 +4,8 @@
 // records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
 import type { IngressSpec, TrustedProxies } from "./ingress.ts";
-import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
-import type { StackInputs, StackProject, VersionSource } from "../../contract/service-spec.ts";
+import type { TaskFailureCause, TaskState } from "#contract/constants.ts";
+import type { StackInputs, StackProject, VersionSource } from "#contract/service-spec.ts";
 import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
@@ -285,7 +285,7 @@ export const VERSION_HISTORY_LIMIT = 10;
 
 // --- tasks
 
-export { TASK_STATES, type TaskState } from "../../contract/constants.ts";
+export { TASK_STATES, type TaskState } from "#contract/constants.ts";
 
 export type DesiredState = "running" | "shutdown" | "remove";
 

@@ -1,10 +1,10 @@
 // Defines the record of a rollout, which is the change of a service from one version to another, and users' requests
 // to pause, resume or promote a rollout. Only the control loop writes rollouts. Pure.
 
-import type { RolloutState } from "../../contract/constants.ts";
+import type { RolloutState } from "#contract/constants.ts";
 import type { ServiceId, TaskId, WallMs } from "./ids.ts";
 
-export type { RolloutState } from "../../contract/constants.ts";
+export type { RolloutState } from "#contract/constants.ts";
 
 /** The newest rollout of a service. There is one record per service. Key: the service's id. */
 export type Rollout = {

@@ -1,7 +1,7 @@
 // Defines secrets, each with a name and a current value. A service stores the id of the value that it was deployed
 // with, so a new value changes the service. Pure.
 
-import { MAX_SECRET_BYTES } from "../../contract/constants.ts";
+import { MAX_SECRET_BYTES } from "#contract/constants.ts";
 import type { Id, WallMs } from "./ids.ts";
 import type { ContainerSpec, Labels } from "./service-spec.ts";
 

@@ -1,16 +1,16 @@
 // Re-exports the types of service specifications from the contract, and adds their defaults, limits and predicates.
 // Pure.
 
-import type { ServiceSpec, ServiceMode } from "../../contract/service-spec.ts";
+import type { ServiceSpec, ServiceMode } from "#contract/service-spec.ts";
 
-export type * from "../../contract/container.ts";
-export type * from "../../contract/service-spec.ts";
+export type * from "#contract/container.ts";
+export type * from "#contract/service-spec.ts";
 export {
   CONSTRAINT_OPERATORS,
   DEPENDENCY_CONDITIONS,
   HEALTH_TIMING_FIELDS,
   PLACEMENT_STRATEGIES,
-} from "../../contract/constants.ts";
+} from "#contract/constants.ts";
 
 export const MAX_PRIORITY = 1_000;
 /**

@@ -1,9 +1,9 @@
 // Adds up the traffic statistics that each node's ingress proxy collects for a service. Counters keep growing across
 // proxy reloads and agent restarts. They start at zero when the service gets its first route. Pure.
 
-import type { TrafficStats } from "../../contract/ingress.ts";
+import type { TrafficStats } from "#contract/ingress.ts";
 
-export type { TrafficStats } from "../../contract/ingress.ts";
+export type { TrafficStats } from "#contract/ingress.ts";
 
 /** The counters that only increase while the service has routes on the node. */
 export type TrafficCounts = Omit<TrafficStats, "open" | "firstByteMs" | "tookMs">;

@@ -1,9 +1,9 @@
 // Re-exports the types of update and rollback policies from the contract, and adds their defaults. Pure.
 
-import type { UpdatePolicy } from "../../contract/update-policy.ts";
-import type { ServiceSpec } from "../../contract/service-spec.ts";
+import type { UpdatePolicy } from "#contract/update-policy.ts";
+import type { ServiceSpec } from "#contract/service-spec.ts";
 
-export type * from "../../contract/update-policy.ts";
+export type * from "#contract/update-policy.ts";
 
 /** Swarm's defaults. `ServiceSpec.automatic` says where davit decides instead. */
 export const DEFAULT_UPDATE_POLICY: UpdatePolicy = {

@@ -1,8 +1,8 @@
 // Finds the problems of a node. Pure.
 
-import type { NodeView } from "../../contract/nodes.ts";
-import type { ClusterProblem } from "../../contract/status.ts";
-import type { TaskView } from "../../contract/tasks.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { namesRejectionByProxy, onlyWaitsForReload } from "../facts/legacy-texts.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
 import type { ConnectionFailure } from "../model/errors.ts";

@@ -1,7 +1,7 @@
 // Finds the services that run, but in the wrong places: not tied to their data, apart from what they need on their
 // host, or with all replicas on one node. Pure.
 
-import type { ClusterProblem } from "../../contract/status.ts";
+import type { ClusterProblem } from "#contract/status.ts";
 import { brokenLinksOf, type HostLink, type Member, membersOf } from "../facts/companions.ts";
 import {
   folderNodeNamesOf,

@@ -1,6 +1,6 @@
 // Finds the registry logins that no longer work. Pure.
 
-import type { ClusterProblem } from "../../contract/status.ts";
+import type { ClusterProblem } from "#contract/status.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
 import { quoteWord } from "../model/shell-word.ts";
 import { createProblem, subjectOf } from "./problem.ts";

@@ -2,7 +2,7 @@
 // missing, grouped by the command that brings them back, and a warning about the changes that davit cannot detect.
 // `davit restore` prints the same texts. Pure.
 
-import type { ClusterProblem } from "../../contract/status.ts";
+import type { ClusterProblem } from "#contract/status.ts";
 import { functionStackName } from "../model/function.ts";
 import { shortReference } from "../model/image.ts";
 import type { Cluster } from "../model/records.ts";

@@ -1,9 +1,9 @@
 // Finds the problems of a service or a job. Pure.
 
-import type { JobView } from "../../contract/jobs.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { ClusterProblem } from "../../contract/status.ts";
-import type { TaskView } from "../../contract/tasks.ts";
+import type { JobView } from "#contract/jobs.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { hasLegacyAdoptionReason } from "../facts/legacy-texts.ts";
 import { isImageFailure } from "../facts/tasks.ts";
 import type { JobRun } from "../model/job.ts";

@@ -2,8 +2,8 @@
 // whose stack lacks grants. A confined token may use settings that reach outside its stack only if an admin has allowed
 // them. Such a permission is a grant. Pure.
 
-import type { StackGrantsView } from "../../contract/grants.ts";
-import type { ClusterProblem } from "../../contract/status.ts";
+import type { StackGrantsView } from "#contract/grants.ts";
+import type { ClusterProblem } from "#contract/status.ts";
 import { DEFAULT_TOKEN_LIFETIME_S, isActiveToken } from "../commands/tokens.ts";
 import { countsInOldTasks, renderGrants } from "../model/grants.ts";
 import type { UserToken } from "../model/records.ts";

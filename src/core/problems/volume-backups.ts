@@ -1,8 +1,8 @@
 // Finds the problems of a volume's backups and restores: what prevents them, what failed, and what takes too long.
 // Pure.
 
-import type { VolumeBackupView } from "../../contract/backups.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { VolumeBackupView } from "#contract/backups.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
 import {
   addRepositoryNodeRemedy,

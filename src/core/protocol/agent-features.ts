@@ -1,7 +1,7 @@
 // Lists the task features that older agents would misread. A task is placed only on nodes whose agents support all
 // the features that it uses. So a cluster keeps working while it is upgraded node by node. Pure.
 
-import { PROBES } from "../../contract/constants.ts";
+import { PROBES } from "#contract/constants.ts";
 import { type Build, type Feature, supports } from "../model/features.ts";
 import { FILE_VARIABLES, functionHas } from "../model/function-files.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";

@@ -1,6 +1,6 @@
 // Computes the resource usage of nodes, tasks and services between two readings of each node. Pure.
 
-import type { UsageMetrics, UsageView } from "../../contract/usage.ts";
+import type { UsageMetrics, UsageView } from "#contract/usage.ts";
 import { taskName } from "../facts/tasks.ts";
 import { byName } from "../model/compare.ts";
 import type { Node } from "../model/records.ts";

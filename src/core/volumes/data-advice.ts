@@ -2,7 +2,7 @@
 // synced copy on another node), its last backup, and its old copies (outdated data that remains on a node). The newest
 // that can be reached is recommended. The others follow as alternatives, and an empty volume comes last. Pure.
 
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { knownBackupTime } from "../backups/volume-backups.ts";
 import { compareBy } from "../model/compare.ts";
 import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";

@@ -1,7 +1,7 @@
 // Decides what a restore of several volumes may do. Each volume gets its data in a step of its own, so their services must
 // be unable to start between those steps. Pure.
 
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { knownBackupTime } from "../backups/volume-backups.ts";
 import { DavitError } from "../model/errors.ts";
 

@@ -1,7 +1,7 @@
 // Volumes that a service mounts together, such as a database and its log, must be from the same moment. Replaced data
 // comes back one volume at a time, so the services must not run in between. Pure.
 
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { DavitError } from "../model/errors.ts";
 
 export type SameMoment = NonNullable<NonNullable<VolumeView["replacedData"]>[number]["sameMoment"]>;

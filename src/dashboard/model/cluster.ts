@@ -1,15 +1,15 @@
 // Builds the page's model of the cluster by applying the events of GET /v1/watch. Pure.
 
-import type { CertificateView } from "../../contract/ingress.ts";
-import type { JobView } from "../../contract/jobs.ts";
-import type { NodeView } from "../../contract/nodes.ts";
-import type { RolloutView } from "../../contract/rollouts.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import type { ClusterProblem } from "../../contract/status.ts";
-import type { TaskView } from "../../contract/tasks.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import type { WatchState } from "../../contract/watch.ts";
-import { compareProblems } from "../../core/problems/order.ts";
+import type { CertificateView } from "#contract/ingress.ts";
+import type { JobView } from "#contract/jobs.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { RolloutView } from "#contract/rollouts.ts";
+import type { ServiceView } from "#contract/services.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import type { WatchState } from "#contract/watch.ts";
+import { compareProblems } from "#core/problems/order.ts";
 
 export type Cluster = {
   readonly nodes: ReadonlyMap<string, NodeView>;

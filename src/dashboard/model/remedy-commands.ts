@@ -1,6 +1,6 @@
 // Finds the commands in the text of a remedy, so that the page can offer them for copying. Pure.
 
-import { DAVIT_COMMANDS, PROSE } from "../../client/command-words.ts";
+import { DAVIT_COMMANDS, PROSE } from "#client/command-words.ts";
 
 const START = `(?:sudo )?(?:davit (?:${DAVIT_COMMANDS})|systemctl|journalctl|docker system|df -h)`;
 const WORD = String.raw`(?:(?<=[ ='])'[^']*'|\\'|[^\s'().,;:]|[.,:](?=[^\s)']))+`;

@@ -1,6 +1,6 @@
 // Builds the data points of usage graphs from the coordinator's history and from live measurements. Pure.
 
-import type { ResponseOf } from "../../contract/api.ts";
+import type { ResponseOf } from "#contract/api.ts";
 
 type History = ResponseOf<"GET /v1/usage/history">;
 export type MetricName = Exclude<keyof History, "start" | "stepSeconds">;

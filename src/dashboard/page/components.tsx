@@ -2,8 +2,8 @@
 
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { formatDuration, shortImage } from "../../client/units.ts";
-import { functionStackName, isServerlessFunction } from "../../core/model/function.ts";
+import { formatDuration, shortImage } from "#client/units.ts";
+import { functionStackName, isServerlessFunction } from "#core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";
 import type { Status } from "../model/status.ts";

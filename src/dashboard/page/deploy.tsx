@@ -3,9 +3,9 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import { textOfFile } from "../../compose/tree/disk.ts";
-import type { DeployView } from "../../contract/stacks.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import { textOfFile } from "#compose/tree/disk.ts";
+import type { DeployView } from "#contract/stacks.ts";
 import { MAX_UPLOAD_BYTES, type ComposeUpload } from "../protocol.ts";
 import { toastStore, useSubmission } from "./dialog.tsx";
 import { Badge, pluralize, FailureNotice, Heading } from "./components.tsx";
@@ -14,7 +14,7 @@ import { mayDeploy } from "./live.ts";
 import { startCall } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";
-import { describeOrder } from "../../client/update-order.ts";
+import { describeOrder } from "#client/update-order.ts";
 
 const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';

@@ -2,10 +2,10 @@
 // the newest deployment.
 
 import type { VNode } from "preact";
-import { shortImage } from "../../client/units.ts";
-import type { RolloutDetailView } from "../../contract/rollouts.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
+import { shortImage } from "#client/units.ts";
+import type { RolloutDetailView } from "#contract/rollouts.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
 import { canRollBack, type DeployedVersion, type Deployment, deploymentsOf } from "../model/deployments.ts";
 import type { Status } from "../model/status.ts";
 import {

@@ -1,7 +1,7 @@
 // Renders the differences between two versions of a service, with the keys of a Compose file.
 
 import type { VNode } from "preact";
-import type { ServiceDetailView } from "../../contract/services.ts";
+import type { ServiceDetailView } from "#contract/services.ts";
 import { diffServiceSettings } from "../model/differences.ts";
 
 type DifferencesProps = {

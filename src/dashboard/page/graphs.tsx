@@ -4,7 +4,7 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import UPlot from "uplot";
-import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 import { type MetricName, pointsOf, type Point, appendPoint } from "../model/series.ts";
 import { usageStore, useQuery } from "./live.ts";
 import { pluralize, percent, LoadingOrFailure } from "./components.tsx";

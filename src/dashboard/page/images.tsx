@@ -2,13 +2,13 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import { shortImage } from "../../client/units.ts";
-import type { ImageCheckView, ImageView } from "../../contract/images.ts";
-import type { ServiceView } from "../../contract/services.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
-import { digestHex, isClusterImage, shortReference } from "../../core/model/image.ts";
-import { PROGRAM_IMAGE } from "../../core/model/program.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import { shortImage } from "#client/units.ts";
+import type { ImageCheckView, ImageView } from "#contract/images.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
+import { digestHex, isClusterImage, shortReference } from "#core/model/image.ts";
+import { PROGRAM_IMAGE } from "#core/model/program.ts";
 import { sortedByName } from "../model/cluster.ts";
 import type { Status } from "../model/status.ts";
 import { Badge, FailureNotice, Heading, Links, LoadingOrFailure, type PageProps, RelativeTime } from "./components.tsx";

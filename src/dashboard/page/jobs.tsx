@@ -1,8 +1,8 @@
 // Renders the list of jobs, and the page of one job with its runs and their logs.
 
 import type { VNode } from "preact";
-import { formatDuration } from "../../client/units.ts";
-import type { JobView } from "../../contract/jobs.ts";
+import { formatDuration } from "#client/units.ts";
+import type { JobView } from "#contract/jobs.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";
 import { runStatus } from "../model/status.ts";

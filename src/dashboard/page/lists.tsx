@@ -1,7 +1,7 @@
 // Renders the pages that consist of one table: certificates, events and the audit log.
 
 import type { VNode } from "preact";
-import type { EventView } from "../../contract/system.ts";
+import type { EventView } from "#contract/system.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { DialogActionButton } from "./dialog.tsx";
 import { isAdmin, useQuery, useStream } from "./live.ts";
@@ -20,7 +20,7 @@ import {
 } from "./components.tsx";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
-import type { TaskView } from "../../contract/tasks.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { TaskLinks } from "./task-links.tsx";
 
 /** The maximum number of events or audit entries that the API returns in one request. */

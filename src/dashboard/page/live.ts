@@ -2,17 +2,17 @@
 // further data with the hooks at the end of this file.
 
 import { useEffect, useMemo, useState } from "preact/hooks";
-import type { ResponseOf, RouteInput } from "../../contract/api.ts";
-import type { EventView, VersionView } from "../../contract/system.ts";
-import type { TaskView } from "../../contract/tasks.ts";
-import type { UsageView } from "../../contract/usage.ts";
-import type { WatchState } from "../../contract/watch.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
+import type { ResponseOf, RouteInput } from "#contract/api.ts";
+import type { EventView, VersionView } from "#contract/system.ts";
+import type { TaskView } from "#contract/tasks.ts";
+import type { UsageView } from "#contract/usage.ts";
+import type { WatchState } from "#contract/watch.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
 import { applyWatchState, type Cluster } from "../model/cluster.ts";
 import type { RequestRoute, Failure, StreamRoute } from "../protocol.ts";
 import { callApi, connect, subscribe, type StreamEvent } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
-import { matchesStack } from "../../core/model/stack-name.ts";
+import { matchesStack } from "#core/model/stack-name.ts";
 
 const RECONNECT_DELAY_MS = 2_000;
 /** Pause between batches of log lines or events, so that the page stays responsive during a flood. */

@@ -3,7 +3,7 @@
 import Anser from "anser";
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { formatBytes } from "../../core/model/format-bytes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 import { sourceOf } from "../model/log-lines.ts";
 import type { Failure } from "../protocol.ts";
 import { pluralize } from "./components.tsx";

@@ -2,8 +2,8 @@
 // all searching and filtering.
 
 import { useEffect, useState } from "preact/hooks";
-import type { LogLine, LogNote, LogQuery } from "../../contract/tasks.ts";
-import { backoffMs } from "../../core/model/backoff.ts";
+import type { LogLine, LogNote, LogQuery } from "#contract/tasks.ts";
+import { backoffMs } from "#core/model/backoff.ts";
 import { mergeLines } from "../model/log-lines.ts";
 import type { Failure } from "../protocol.ts";
 import { BATCH_PAUSE_MS, clusterStore, pause, versionStore } from "./live.ts";

@@ -2,7 +2,7 @@
 // or #/logs/SERVICE/TASK.ATTEMPT for one container. Crash events link to the second form.
 
 import type { VNode } from "preact";
-import type { EventView } from "../../contract/system.ts";
+import type { EventView } from "#contract/system.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { FailureNotice, Heading, href, Links, type PageProps } from "./components.tsx";
 import { useStream } from "./live.ts";

@@ -4,7 +4,7 @@
 import Anser from "anser";
 import type { RefObject, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { LogLine, LogNote } from "../../contract/tasks.ts";
+import type { LogLine, LogNote } from "#contract/tasks.ts";
 import { sourceOf, toLogQuery } from "../model/log-lines.ts";
 import type { Failure } from "../protocol.ts";
 import { FailureNotice, href, pluralize } from "./components.tsx";

@@ -1,8 +1,8 @@
 // Renders the nodes as cards with their usage, for the overview.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import type { NodeView } from "../../contract/nodes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { NodeView } from "#contract/nodes.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";
 import { Badge, Bar, href, percent, pluralize } from "./components.tsx";

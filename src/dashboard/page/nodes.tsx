@@ -1,8 +1,8 @@
 // Renders nodes as a list, and as a page for one node with its graphs and tasks.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import type { NodeView } from "../../contract/nodes.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { NodeView } from "#contract/nodes.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";
 import { type DialogAction, DialogActionButton } from "./dialog.tsx";

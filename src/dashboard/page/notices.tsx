@@ -1,9 +1,9 @@
 // Renders the notices at the top of a page: problems with their remedies, and rollouts with their progress.
 
 import type { VNode } from "preact";
-import type { RolloutView } from "../../contract/rollouts.ts";
-import type { FailureCause, ServiceView } from "../../contract/services.ts";
-import type { ClusterProblem } from "../../contract/status.ts";
+import type { RolloutView } from "#contract/rollouts.ts";
+import type { FailureCause, ServiceView } from "#contract/services.ts";
+import type { ClusterProblem } from "#contract/status.ts";
 import { type Cluster, problemsOf } from "../model/cluster.ts";
 import { isPaused, problemTone, taskStatus } from "../model/status.ts";
 import { DialogActionButton } from "./dialog.tsx";

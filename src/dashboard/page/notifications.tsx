@@ -3,8 +3,8 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { NOTIFICATION_CHANNEL_KINDS, type NotificationChannelKind } from "../../contract/constants.ts";
-import type { NotificationChannelView, NotificationView } from "../../contract/notifications.ts";
+import { NOTIFICATION_CHANNEL_KINDS, type NotificationChannelKind } from "#contract/constants.ts";
+import type { NotificationChannelView, NotificationView } from "#contract/notifications.ts";
 import type { Tone } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
 import { Badge, DateTime, Heading, LoadingOrFailure, pluralize, RelativeTime, useShowMore } from "./components.tsx";

@@ -1,9 +1,9 @@
 // Renders the start page: problems, rollouts, and a card for each node and service.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import type { IngressRouteView } from "../../contract/ingress.ts";
-import type { ServiceView } from "../../contract/services.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { IngressRouteView } from "#contract/ingress.ts";
+import type { ServiceView } from "#contract/services.ts";
 import { type Cluster, problemsOf, sortedByName } from "../model/cluster.ts";
 import { displayName, groupServices, stackStatus } from "../model/stacks.ts";
 import { problemTone, serviceStatus, type Status } from "../model/status.ts";

@@ -1,7 +1,7 @@
 // Renders ingress routes as links that open in a new tab.
 
 import type { VNode } from "preact";
-import type { IngressRouteView } from "../../contract/ingress.ts";
+import type { IngressRouteView } from "#contract/ingress.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { routeUrl } from "../model/routes.ts";
 import { type QueryState, useQuery } from "./live.ts";

@@ -3,8 +3,8 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { MAX_SECRET_BYTES } from "../../contract/constants.ts";
-import type { SecretView } from "../../contract/secrets.ts";
+import { MAX_SECRET_BYTES } from "#contract/constants.ts";
+import type { SecretView } from "#contract/secrets.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Failure } from "../protocol.ts";
 import { Heading, Link, Links, LoadingOrFailure, type PageProps, RelativeTime } from "./components.tsx";

@@ -1,8 +1,8 @@
 // Defines the actions that a user can perform on a service, each with its confirmation dialog.
 
 import type { VNode } from "preact";
-import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
+import type { ServiceDetailView, ServiceView } from "#contract/services.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
 import type { DialogAction } from "./dialog.tsx";
 import { VersionDiff } from "./lazy-components.ts";
 import { clusterStore, useQuery } from "./live.ts";

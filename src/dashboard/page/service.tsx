@@ -3,10 +3,10 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { shortImage } from "../../client/units.ts";
-import type { VersionHistoryView } from "../../contract/rollouts.ts";
-import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
-import { isServerlessFunction } from "../../core/model/function.ts";
+import { shortImage } from "#client/units.ts";
+import type { VersionHistoryView } from "#contract/rollouts.ts";
+import type { ServiceDetailView, ServiceView } from "#contract/services.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { serviceSettings } from "../model/service-settings.ts";
 import { displayName } from "../model/stacks.ts";

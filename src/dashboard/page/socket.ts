@@ -1,6 +1,6 @@
 // Implements the browser's side of the login and of the WebSocket to the dashboard's server (see ../protocol.ts).
 
-import type { ResponseOf, RouteInput } from "../../contract/api.ts";
+import type { ResponseOf, RouteInput } from "#contract/api.ts";
 import type { RequestRoute, Call, CallControl, Failure, StreamRoute, ServerMessage } from "../protocol.ts";
 
 const SESSION_KEY_NAME = "davit-key";

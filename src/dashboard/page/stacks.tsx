@@ -1,7 +1,7 @@
 // Renders the list of stacks, and the page of one stack with its services, deployments and resources.
 
 import type { VNode } from "preact";
-import type { ServiceView } from "../../contract/services.ts";
+import type { ServiceView } from "#contract/services.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
 import { groupServices, stackStatus } from "../model/stacks.ts";
 import { runStatus } from "../model/status.ts";

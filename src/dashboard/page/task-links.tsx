@@ -1,7 +1,7 @@
 // Renders the links to a task and its logs.
 
 import type { VNode } from "preact";
-import type { TaskView } from "../../contract/tasks.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { canOpenShell } from "./live.ts";
 import { href } from "./components.tsx";
 

@@ -2,8 +2,8 @@
 // shell.
 
 import type { VNode } from "preact";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import type { TaskView } from "../../contract/tasks.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { TaskView } from "#contract/tasks.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";
 import { taskStatus } from "../model/status.ts";

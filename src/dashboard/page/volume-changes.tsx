@@ -2,14 +2,14 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
-import { consistencyWarning, newestOfOneMoment } from "../../core/backups/consistency.ts";
-import { promotionWarnings } from "../../core/facts/promotion-warnings.ts";
-import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { SnapshotView, VolumeBackupView } from "#contract/backups.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { consistencyWarning, newestOfOneMoment } from "#core/backups/consistency.ts";
+import { promotionWarnings } from "#core/facts/promotion-warnings.ts";
+import { restoreTargetWarnings } from "#core/facts/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
-import { formatDuration } from "../../client/units.ts";
+import { formatDuration } from "#client/units.ts";
 import { volumeTrouble } from "../model/volume-trouble.ts";
 import { DateTime, DefinitionList, FailureNotice } from "./components.tsx";
 import type { DialogAction } from "./dialog.tsx";

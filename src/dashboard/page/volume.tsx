@@ -2,11 +2,11 @@
 
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { consistencyLabel } from "../../core/backups/consistency.ts";
-import { knownBackupTime } from "../../core/backups/volume-backups.ts";
-import { formatBytes } from "../../core/model/format-bytes.ts";
-import type { EventView } from "../../contract/system.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import { consistencyLabel } from "#core/backups/consistency.ts";
+import { knownBackupTime } from "#core/backups/volume-backups.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { EventView } from "#contract/system.ts";
+import type { VolumeView } from "#contract/volumes.ts";
 import { backupStatus, progressOf, lastOperationResult } from "../model/backups.ts";
 import { type Cluster, problemsOf, sortedByName } from "../model/cluster.ts";
 import { runStatus, serviceStatus } from "../model/status.ts";

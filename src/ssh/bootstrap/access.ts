@@ -1,9 +1,9 @@
 // Creates the system user `davit` when a host joins the cluster, and authorizes the cluster's SSH key for that user.
 // The administrator's own key and sudo are therefore needed only during the join.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "../../core/protocol/one-time-keys.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "#core/protocol/one-time-keys.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import type { HostFacts } from "./facts.ts";
 import { AGENT_BINARY, SSH_USER, USER_HOME } from "../paths.ts";
 import { REMOVAL_FIFO, REMOVAL_LOG } from "./removal.ts";

@@ -1,8 +1,8 @@
 // Installs the agent on a host that joins the cluster: uploads the binary, writes the configuration and unit files, and
 // starts the agent. The binary is uploaded compressed, in parallel with the package installation.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
 import type { HostFacts } from "./facts.ts";
 import {

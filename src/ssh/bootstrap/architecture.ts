@@ -1,6 +1,6 @@
 // Defines the CPU architectures that davit has binaries for. Has no side effects.
 
-import { invariant } from "../../core/model/invariant.ts";
+import { invariant } from "#core/model/invariant.ts";
 import type { HostFacts } from "./facts.ts";
 
 /** An architecture, spelled as in the file names of davit's binaries. */

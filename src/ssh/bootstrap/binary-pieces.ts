@@ -3,8 +3,8 @@
 
 import { createHash } from "node:crypto";
 import { type FileHandle, open } from "node:fs/promises";
-import { DavitError } from "../../core/model/errors.ts";
-import type { ExecResult, HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../script.ts";
 import stageScript from "../scripts/stage-binary.sh" with { type: "text" };
 import writePieceScript from "../scripts/write-piece.sh" with { type: "text" };

@@ -3,8 +3,8 @@
 
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { DavitError } from "../../core/model/errors.ts";
-import type { ExecResult, HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../script.ts";
 import uploadScript from "../scripts/upload-binary.sh" with { type: "text" };
 

@@ -1,7 +1,7 @@
 // Checks the information gathered from a host for problems that prevent the host from joining the cluster. Gives a hint
 // for each problem. All problems are reported together, so that the user can fix them in one pass. Has no side effects.
 
-import { describeIngressChoices } from "../../core/model/ingress-label.ts";
+import { describeIngressChoices } from "#core/model/ingress-label.ts";
 import { SSH_USER } from "../paths.ts";
 import { architectureOf } from "./architecture.ts";
 import { minimumApiVersion, planEngine } from "./engine-plan.ts";

@@ -1,7 +1,7 @@
 // Waits for cloud-init on a host that was just rented. Its SSH server answers early, while cloud-init may still install
 // Docker or turn a firewall on. Facts that are collected before its end would be wrong.
 
-import type { HostCommands } from "../../ports/host-shell.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv } from "../script.ts";
 import waitScript from "../scripts/wait-for-cloud-init.sh" with { type: "text" };
 import { isLoopback } from "../target.ts";

@@ -2,9 +2,9 @@
 // with the host's package manager. The installation runs detached, so that a lost connection does not leave
 // half-unpacked packages. A join that is repeated after a lost connection waits for the installation, then continues.
 
-import { DavitError } from "../../core/model/errors.ts";
-import { assertNever } from "../../core/model/invariant.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { assertNever } from "#core/model/invariant.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { quoteArgv } from "../quote.ts";
 import { type PackageInstallation, installArgv, planEngine } from "./engine-plan.ts";
 import type { HostFacts } from "./facts.ts";

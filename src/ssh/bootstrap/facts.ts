@@ -1,7 +1,7 @@
 // Parses the output of the preflight script, which inspects a host before davit is installed there. The result is a
 // set of facts about the host, which check-preflight.ts evaluates. Has no side effects.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 /**
  * The maximum error in the reading of the host's clock. The script prints the time in whole seconds, so the parser adds

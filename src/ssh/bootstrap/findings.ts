@@ -1,6 +1,6 @@
 // Defines the input and the findings of a host's preflight checks.
 
-import type { ErrorDetail } from "../../core/model/errors.ts";
+import type { ErrorDetail } from "#core/model/errors.ts";
 import type { ClusterMembership } from "./node-file.ts";
 import type { MeshSettings } from "./network-plan.ts";
 

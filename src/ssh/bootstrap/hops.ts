@@ -1,6 +1,6 @@
 // Join step: authorizes the cluster's key on each jump host (ProxyJump) on the way to a node, for port forwarding only.
 
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { Connection } from "../connection.ts";
 import { SshHostShell } from "../host-shell.ts";
 import type { SshTarget } from "../target.ts";

@@ -1,8 +1,8 @@
 // Adds rules for the cluster network to the host's own firewall (ufw, firewalld or plain iptables). This is one step of
 // adding a host to the cluster.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { lastLine } from "../script.ts";
 import { quoteArgv } from "../quote.ts";
 import { writeFiles } from "./agent.ts";

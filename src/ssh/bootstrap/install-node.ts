@@ -1,8 +1,8 @@
 // The steps that all joins share, whether the coordinator runs them over SSH or `davit join` runs them on the host
 // itself: check the host, install Docker and the agent, and open the firewall.
 
-import type { HostData } from "../../core/commands/add-node.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import type { HostData } from "#core/commands/add-node.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { SSH_USER } from "../paths.ts";
 import { listVolumes } from "../volumes/host-volumes.ts";
 import { ensureSshAccess } from "./access.ts";

@@ -2,8 +2,8 @@
 // starts the agent, and connects to the agent with that key. Every step is idempotent, so an interrupted join can be
 // run again.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { AgentFrame } from "../../core/protocol/frames.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { AgentFrame } from "#core/protocol/frames.ts";
 import { connect, type Connection, type Hop, type KeepAlive } from "../connection.ts";
 import { dialSocket } from "../dial.ts";
 import { openFrameStream } from "../frame-stream.ts";
@@ -30,8 +30,8 @@ import { formatAddress, isLoopback } from "../target.ts";
 import { type ChosenAddress, chooseOwnAddress } from "./own-address.ts";
 import { parseNodeFile } from "./node-file.ts";
 import { type CheckedHost, checkHost, installNode } from "./install-node.ts";
-import type { HostData } from "../../core/commands/add-node.ts";
-import { type RateLimitWait, waitingForRateLimit } from "../../ports/rate-limit.ts";
+import type { HostData } from "#core/commands/add-node.ts";
+import { type RateLimitWait, waitingForRateLimit } from "#ports/rate-limit.ts";
 import { waitForCloudInit } from "./cloud-init.ts";
 
 export type JoinInput = {

@@ -2,8 +2,8 @@
 // leftovers exist if a node was removed while its host was offline. Without this step, old containers would run next to
 // the new ones, and the preflight checks would mistake the leftovers for unrelated software. Volumes are kept.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import type { HostFacts } from "./facts.ts";
 import { parseNodeFile, type ClusterMembership } from "./node-file.ts";
 import { REMOVAL_FAILURE_LINE, REMOVAL_SCRIPT } from "./removal.ts";

@@ -1,7 +1,7 @@
 // Plans what a host needs for the cluster network besides Docker: tools to install with its package manager, and rules
 // to add to its own firewall. Has no side effects.
 
-import { TUNNEL_PORT } from "../../core/model/records.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
 import { IPTABLES_UNIT_NAME, FIREWALL_RULE_NAME } from "../paths.ts";
 import type { HostFile } from "../script.ts";
 import type { HostFacts } from "./facts.ts";

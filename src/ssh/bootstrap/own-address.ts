@@ -5,8 +5,8 @@
 import type { HostFacts } from "./facts.ts";
 import { DAVIT_INTERFACES } from "../paths.ts";
 import type { StepOutcome } from "./steps.ts";
-import { isPrivateIpv4, overlaps } from "../../core/model/ip-address.ts";
-import type { SshAddress } from "../../core/model/records.ts";
+import { isPrivateIpv4, overlaps } from "#core/model/ip-address.ts";
+import type { SshAddress } from "#core/model/records.ts";
 
 /** `host` is for SSH. `meshHost` is set if other nodes need a different address. */
 export type ChosenAddress = { readonly host: string; readonly meshHost?: string };

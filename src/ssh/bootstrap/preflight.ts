@@ -1,8 +1,8 @@
 // Collects and checks the facts about a host that is joining the cluster. If there are blocking problems, fails with
 // one error that lists all of them.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { type HostFacts, parseFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
 import { checkPreflight } from "./check-preflight.ts";

@@ -1,8 +1,8 @@
 // Uninstalls davit from a host. Uses the cluster's SSH key to start the systemd unit that removes davit, and reports
 // the unit's output. The unit was installed when the host joined the cluster.
 
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { REMOVAL_FAILURE_LINE, REMOVAL_SUCCESS_LINE, REMOVED_VOLUMES_PREFIX, type RemovalMode } from "./removal.ts";
 import { type StepProgress, createStepRunner } from "./steps.ts";
 

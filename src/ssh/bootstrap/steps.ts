@@ -1,7 +1,7 @@
 // Runs the steps that set up a host (bootstrap) and reports their progress. A step is first reported as started, and
 // then as done, skipped or failed. Each report has a message and the elapsed time.
 
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 
 export type StepProgress = {
   readonly step: string;

@@ -1,10 +1,10 @@
 // Installs another davit version on an existing node: updates the agent's files and binary, and restarts it. Containers
 // keep running.
 
-import type { NodeLogin } from "../../contract/nodes.ts";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import type { NodeLogin } from "#contract/nodes.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Node } from "#core/model/records.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Hop } from "../connection.ts";
 import type { DialPolicy } from "../dial-policy.ts";
 import { ensureSshAccess } from "./access.ts";

@@ -1,9 +1,9 @@
 // Opens the SSH connection that adds a host to the cluster (a join). Uses the user's own keys and jump hosts, and gets
 // root access directly or through sudo.
 
-import type { JoinRequest } from "../../contract/nodes.ts";
-import type { DavitError } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
+import type { JoinRequest } from "#contract/nodes.ts";
+import type { DavitError } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
 import type { DialPolicy } from "../dial-policy.ts";
 import { fingerprintOfKeyLine } from "../host-keys.ts";
@@ -11,7 +11,7 @@ import { type ShellOptions, SshHostShell } from "../host-shell.ts";
 import { findRootAccess } from "../root-access.ts";
 import { formatTarget } from "../target.ts";
 import type { StepRunner } from "./steps.ts";
-import { waitingForRateLimit } from "../../ports/rate-limit.ts";
+import { waitingForRateLimit } from "#ports/rate-limit.ts";
 
 /** The fields of a JoinRequest that are needed to connect. */
 export type UserSshLogin = Omit<JoinRequest, "name" | "labels">;

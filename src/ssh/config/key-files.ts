@@ -1,7 +1,7 @@
 // Reads the key files and certificates that the user's SSH configuration names for a host. Does not import ssh2.
 
 import { existsSync } from "node:fs";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { blobOfLine, skipStrings, splitString, typeOfKey } from "../keys/wire.ts";
 import { readOrThrow } from "../local-file.ts";
 import { type HostSettings, isNone } from "./parse.ts";

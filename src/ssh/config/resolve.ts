@@ -5,9 +5,9 @@
 import { existsSync, globSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { optionalField } from "../../core/model/optional-field.ts";
-import type { SshAddress } from "../../core/model/records.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { SshAddress } from "#core/model/records.ts";
 import type { SshTarget } from "../target.ts";
 import { readOrThrow } from "../local-file.ts";
 import { type KeyFiles, readKeys } from "./key-files.ts";

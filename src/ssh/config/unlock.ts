@@ -4,7 +4,7 @@
 
 import { createPrivateKey } from "node:crypto";
 import { utils } from "ssh2";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { renderPrivateKey } from "../key-pair.ts";
 
 /** Returns the decrypted key. Throws `invalid_input` if the passphrase is wrong or the key type is unknown. */

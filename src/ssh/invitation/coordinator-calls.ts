@@ -2,7 +2,7 @@
 // which leads only to the coordinator. Each request has its own connection, and every request may be repeated.
 
 import { randomUUID } from "node:crypto";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { connect } from "../connection.ts";
 import { execStream } from "../dial.ts";
 import { DialPolicy } from "../dial-policy.ts";

@@ -3,10 +3,10 @@
 // coordinator, so only add optional fields.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
-import type { ErrorCode } from "../../core/model/errors.ts";
-import type { DeviceKeys } from "../../core/model/node-invitation.ts";
-import type { SshAddress } from "../../core/model/records.ts";
-import type { MeshRoutes } from "../../core/model/routes.ts";
+import type { ErrorCode } from "#core/model/errors.ts";
+import type { DeviceKeys } from "#core/model/node-invitation.ts";
+import type { SshAddress } from "#core/model/records.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
 import type { MeshSettings } from "../bootstrap/network-plan.ts";
 import { deriveKey } from "./token.ts";
 

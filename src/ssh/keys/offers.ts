@@ -2,7 +2,7 @@
 // server limits the number of offers (MaxAuthTries, default: 6).
 
 import { type ParsedKey, utils } from "ssh2";
-import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import { ConnectError } from "../connect-error.ts";
 import { fingerprint } from "../host-keys.ts";
 import type { Credentials, SshTarget } from "../target.ts";

@@ -1,10 +1,10 @@
 // Lists, measures and deletes Docker volumes on a host with the Docker CLI. Used to find existing data when a host
 // joins the cluster, and to delete the data of a removed volume.
 
-import { findMountInVolume, MOUNT_TABLE_PATH, isPathInVolume } from "../../core/facts/volume-mounts.ts";
-import type { FilesSince } from "../../core/facts/waiting-deletions.ts";
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import { findMountInVolume, MOUNT_TABLE_PATH, isPathInVolume } from "#core/facts/volume-mounts.ts";
+import type { FilesSince } from "#core/facts/waiting-deletions.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
 import { scriptArgv, lastLine } from "../script.ts";
 import countOldFilesScript from "../scripts/count-old-files.sh" with { type: "text" };
 import filesSinceScript from "../scripts/files-since.sh" with { type: "text" };

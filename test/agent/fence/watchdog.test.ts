@@ -7,8 +7,8 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { cgroupParentFor, sliceName } from "../../../workers/agent/fence/cgroups.ts";
-import { WATCHDOG_FILES } from "../../../workers/agent/fence/units.ts";
+import { cgroupParentFor, sliceName } from "#workers/agent/fence/cgroups.ts";
+import { WATCHDOG_FILES } from "#workers/agent/fence/units.ts";
 
 const SCRIPT = join(import.meta.dirname, "..", "..", "..", "workers", "agent", "fence", "watchdog.sh");
 const FUTURE_MS = 10 ** 14;

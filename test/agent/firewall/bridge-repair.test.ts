@@ -1,10 +1,10 @@
 // Tests how the agent restores a deleted bridge, against a fake kernel that applies its `ip` commands.
 
 import { beforeEach, expect, test } from "vitest";
-import type { EngineNetwork } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import { BridgeRepair, type BridgeRepairHost } from "../../../workers/agent/network/firewall/bridge-repair.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import type { EngineNetwork } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
+import { BridgeRepair, type BridgeRepairHost } from "#workers/agent/network/firewall/bridge-repair.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const NETWORK: EngineNetwork = {
   id: "davit0",

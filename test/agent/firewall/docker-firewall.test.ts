@@ -1,10 +1,7 @@
 // Tests the rules that make Docker's firewall accept davit's packets, for each of Docker's firewall backends.
 
 import { describe, expect, test } from "vitest";
-import {
-  planDockerAcceptRules,
-  planDockerRuleRemoval,
-} from "../../../workers/agent/network/firewall/docker-firewall.ts";
+import { planDockerAcceptRules, planDockerRuleRemoval } from "#workers/agent/network/firewall/docker-firewall.ts";
 
 const DAVIT_RULE = "-A DOCKER-USER -m mark --mark 0x20000/0x20000 -m comment --comment davit -j ACCEPT";
 const EMPTY = "-N DOCKER-USER\n";

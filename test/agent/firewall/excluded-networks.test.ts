@@ -1,8 +1,8 @@
 // Tests that a task which is excluded from a network of its service can neither reach nor resolve that network's members.
 
 import { expect, test } from "vitest";
-import { Zone } from "../../../workers/agent/network/dns/zone.ts";
-import { planNetworkAccess } from "../../../workers/agent/network/firewall/membership.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
+import { planNetworkAccess } from "#workers/agent/network/firewall/membership.ts";
 import { endpoint, inNetworks, service, viewOf } from "./views.ts";
 
 const [OLD, NEW, BANK] = ["10.210.1.10", "10.210.1.11", "10.210.1.12"];

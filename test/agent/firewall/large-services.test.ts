@@ -2,8 +2,8 @@
 // is read, because times depend on the machine.
 
 import { expect, test } from "vitest";
-import { Zone } from "../../../workers/agent/network/dns/zone.ts";
-import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
+import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { endpoint, FACTS, service, viewOf } from "./views.ts";
 
 function countingReads<Item extends object>(item: Item, counter: { reads: number }): Item {

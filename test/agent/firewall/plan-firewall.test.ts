@@ -2,10 +2,10 @@
 // real kernel.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
-import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.ts";
+import { asId } from "#core/model/ids.ts";
+import type { NetworkView } from "#ports/node-network.ts";
+import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
+import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";
 import { activationsOf, endpoint, FACTS, inNetworks, service, taskAt, viewOf } from "./views.ts";
 
 function chain(view: NetworkView, name: string): readonly string[] | undefined {

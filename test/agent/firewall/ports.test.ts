@@ -4,12 +4,12 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import type { NetworkMember } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import { parsePeerIndex } from "../../../workers/agent/network/firewall/linux-bridge-ports.ts";
-import { planAntiSpoofing, type BridgePort } from "../../../workers/agent/network/firewall/anti-spoofing-rules.ts";
-import { AntiSpoofing, type BridgePortHost } from "../../../workers/agent/network/firewall/anti-spoofing.ts";
-import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.ts";
+import type { NetworkMember } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
+import { parsePeerIndex } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
+import { planAntiSpoofing, type BridgePort } from "#workers/agent/network/firewall/anti-spoofing-rules.ts";
+import { AntiSpoofing, type BridgePortHost } from "#workers/agent/network/firewall/anti-spoofing.ts";
+import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";
 
 const FIRST: BridgePort = {
   containerId: "c1",

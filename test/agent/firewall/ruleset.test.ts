@@ -9,7 +9,7 @@ import {
   renderDifference,
   renderRuleset,
   type Ruleset,
-} from "../../../workers/agent/network/firewall/ruleset.ts";
+} from "#workers/agent/network/firewall/ruleset.ts";
 
 type Tables = { sets: Map<string, { type: string; elements: Map<string, string> }>; chains: Map<string, string[]> };
 

@@ -1,11 +1,11 @@
 // Builds network views of a three-node cluster for the firewall tests, with one-line helpers for services and
 // endpoints.
 
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "../../../src/core/model/routes.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
-import type { HostNetworkInfo } from "../../../workers/agent/network/firewall/rule-inputs.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "#core/model/routes.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { NetworkView } from "#ports/node-network.ts";
+import type { HostNetworkInfo } from "#workers/agent/network/firewall/rule-inputs.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 
 export const FACTS: HostNetworkInfo = {

@@ -2,7 +2,7 @@
 // must not appear, and a client must not be able to forge entries.
 
 import { expect, test } from "vitest";
-import { parseAccessLine } from "../../../workers/agent/network/ingress/access-log.ts";
+import { parseAccessLine } from "#workers/agent/network/ingress/access-log.ts";
 
 const entry = (message: unknown): string =>
   JSON.stringify({ MESSAGE: message, __REALTIME_TIMESTAMP: "1767225600123456", __CURSOR: "s=1" });

@@ -1,15 +1,15 @@
 // Sets up the ingress controller with an in-memory proxy, and provides short builders for routes, endpoints and network
 // views.
 
-import { newCaCertificate, newCertificate, newKey } from "../../../src/certificates/x509.ts";
-import type { IngressSpec } from "../../../src/core/model/ingress.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Endpoint, IngressRoutes } from "../../../src/core/model/routes.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { createHasher } from "../../../src/system/hasher.ts";
-import { IngressController } from "../../../workers/agent/network/ingress/ingress-controller.ts";
-import { ProxyUnit } from "../../../workers/agent/network/ingress/proxy-unit.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Endpoint, IngressRoutes } from "#core/model/routes.ts";
+import type { NetworkView } from "#ports/node-network.ts";
+import { createHasher } from "#system/hasher.ts";
+import { IngressController } from "#workers/agent/network/ingress/ingress-controller.ts";
+import { ProxyUnit } from "#workers/agent/network/ingress/proxy-unit.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { DIRECTORY, FakeProxy, MemoryFiles } from "./fake-proxy.ts";
 
 const hasher = createHasher();

@@ -2,7 +2,7 @@
 // counters are lost when it exits.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import type { IngressController } from "../../../workers/agent/network/ingress/ingress-controller.ts";
+import type { IngressController } from "#workers/agent/network/ingress/ingress-controller.ts";
 import type { FakeProxy } from "./fake-proxy.ts";
 import { IngressHost, endpoint, route, view } from "./controller-fixture.ts";
 

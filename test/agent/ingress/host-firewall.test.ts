@@ -1,8 +1,8 @@
 // Tests how the ingress ports are opened in ufw and firewalld, using a fake host that answers like these programs.
 
 import { expect, test } from "vitest";
-import { closePorts, openPorts } from "../../../workers/agent/network/ingress/host-firewall.ts";
-import type { RunHostCommand } from "../../../workers/agent/network/run-command.ts";
+import { closePorts, openPorts } from "#workers/agent/network/ingress/host-firewall.ts";
+import type { RunHostCommand } from "#workers/agent/network/run-command.ts";
 
 /** Builds a host that answers commands by their prefix. Unknown commands exit with 127. */
 function hostWith(answers: Readonly<Record<string, readonly [number, string]>>) {

@@ -1,7 +1,7 @@
 // Tests that the ingress leaves ports 80 and 443 to the owner's programs, against an in-memory proxy.
 
 import { expect, test } from "vitest";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { IngressHost, route, view } from "./controller-fixture.ts";
 
 const CONTAINER = `0::/system.slice/docker-${"a".repeat(64)}.scope`;

@@ -1,7 +1,7 @@
 // Tests how the agent reads the answers of different versions of HAProxy.
 
 import { expect, test } from "vitest";
-import { RunningProxy } from "../../../workers/agent/network/ingress/running-proxy.ts";
+import { RunningProxy } from "#workers/agent/network/ingress/running-proxy.ts";
 
 /** One disabled server, with an idle connection. */
 const TABLES: Readonly<Record<string, string>> = {

@@ -5,9 +5,9 @@ import { createHash } from "node:crypto";
 import { readdirSync, statSync, truncateSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { logKey, type ReadLogsRequest } from "../../../src/core/protocol/log-calls.ts";
-import { until } from "../../api/serving.ts";
-import { NodeLogs, type TimedText } from "../../fakes/node-logs.ts";
+import { logKey, type ReadLogsRequest } from "#core/protocol/log-calls.ts";
+import { until } from "#test/api/serving.ts";
+import { NodeLogs, type TimedText } from "#test/fakes/node-logs.ts";
 
 const DAY_MS = 86_400_000;
 const logOf = (service: string, attempt = 1) => ({

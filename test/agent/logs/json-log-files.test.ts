@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { readContainerLines } from "../../../workers/agent/logs/container-lines.ts";
+import { readContainerLines } from "#workers/agent/logs/container-lines.ts";
 
 const engine = {
   async *logs() {

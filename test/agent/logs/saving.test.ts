@@ -1,8 +1,8 @@
 // Tests that the agent saves a container's log before it removes the container, and that saving holds nothing up.
 
 import { expect, test } from "vitest";
-import { EngineError } from "../../../src/ports/container-engine.ts";
-import type { LogStore } from "../../../workers/agent/tasks/log-saver.ts";
+import { EngineError } from "#ports/container-engine.ts";
+import type { LogStore } from "#workers/agent/tasks/log-saver.ts";
 import { AgentWorld, taskAssignmentOf } from "../agent-world.ts";
 
 async function startWith(save: LogStore["save"]): Promise<AgentWorld> {

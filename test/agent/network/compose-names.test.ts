@@ -1,8 +1,8 @@
 // Tests the names that programs know from Docker Compose: their own, those of starting tasks, and those of containers.
 
 import { expect, test } from "vitest";
-import type { IngressRoutes } from "../../../src/core/model/routes.ts";
-import { Zone } from "../../../workers/agent/network/dns/zone.ts";
+import type { IngressRoutes } from "#core/model/routes.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { endpoint, inNetworks, service, viewOf } from "../firewall/views.ts";
 
 const [OLD, NEW, SECOND, THIRD] = ["10.210.1.10", "10.210.1.11", "10.210.2.10", "10.210.3.10"];

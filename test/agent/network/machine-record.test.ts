@@ -4,7 +4,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { detectClone, type Machine } from "../../../workers/agent/network/mesh/machine-record.ts";
+import { detectClone, type Machine } from "#workers/agent/network/mesh/machine-record.ts";
 
 const ORIGINAL = { firmwareId: "uuid-1" as string | undefined, mac: "02:00:00:00:00:01", address: "192.0.2.1" };
 const NEW_HARDWARE = { firmwareId: "uuid-2", mac: "02:00:00:00:00:02" };

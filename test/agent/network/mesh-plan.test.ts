@@ -2,20 +2,16 @@
 // an existing state.
 
 import { describe, expect, test } from "vitest";
-import {
-  planMeshCommands,
-  planMeshRemoval,
-  wireguardDiffersFromPlan,
-} from "../../../workers/agent/network/mesh/changes.ts";
-import { renderPacketRules } from "../../../workers/agent/network/mesh/packet-rules.ts";
+import { planMeshCommands, planMeshRemoval, wireguardDiffersFromPlan } from "#workers/agent/network/mesh/changes.ts";
+import { renderPacketRules } from "#workers/agent/network/mesh/packet-rules.ts";
 import {
   type MeshPlan,
   planMesh,
   renderWireguardConfig,
   type Underlay,
-} from "../../../workers/agent/network/mesh/plan-mesh.ts";
-import { EMPTY_STATE, type MeshState } from "../../../workers/agent/network/mesh/read-state.ts";
-import { renderSetupFiles, renderUnit } from "../../../workers/agent/network/mesh/wireguard-unit.ts";
+} from "#workers/agent/network/mesh/plan-mesh.ts";
+import { EMPTY_STATE, type MeshState } from "#workers/agent/network/mesh/read-state.ts";
+import { renderSetupFiles, renderUnit } from "#workers/agent/network/mesh/wireguard-unit.ts";
 import { meshNode, meshOf } from "./network-fixtures.ts";
 
 const underlay: Underlay = {

@@ -1,9 +1,9 @@
 // Tests the mesh between hosts that meet over public addresses, behind a cloud's NAT.
 
 import { expect, test } from "vitest";
-import { keepLearnedEndpoints } from "../../../workers/agent/network/mesh/changes.ts";
-import { renderWireguardConfig, type WireguardPeer } from "../../../workers/agent/network/mesh/plan-mesh.ts";
-import { mtuTowards } from "../../../workers/agent/network/mesh/underlay.ts";
+import { keepLearnedEndpoints } from "#workers/agent/network/mesh/changes.ts";
+import { renderWireguardConfig, type WireguardPeer } from "#workers/agent/network/mesh/plan-mesh.ts";
+import { mtuTowards } from "#workers/agent/network/mesh/underlay.ts";
 
 test("the mesh uses jumbo frames only if all nodes have private addresses", () => {
   expect(mtuTowards(["172.31.0.7", "fd00::7"], 9_001)).toBe(9_001);

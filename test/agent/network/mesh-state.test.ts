@@ -9,7 +9,7 @@ import {
   parseRoutes,
   parseRules,
   parseWireguard,
-} from "../../../workers/agent/network/mesh/read-state.ts";
+} from "#workers/agent/network/mesh/read-state.ts";
 
 test("the output of ip route is parsed into routes with their routing tables", () => {
   const output =

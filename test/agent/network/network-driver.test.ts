@@ -1,11 +1,11 @@
 // Tests how often the agent applies the node's network: without changes, on very slow hosts, and while many tasks start.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { COLLECT_READY_TASKS_MS, NetworkStages } from "../../../workers/agent/network/network-driver.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { silentLog } from "../../fakes/silent-log.ts";
+import { asId } from "#core/model/ids.ts";
+import type { NetworkView } from "#ports/node-network.ts";
+import { COLLECT_READY_TASKS_MS, NetworkStages } from "#workers/agent/network/network-driver.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 
 const HOUR_MS = 3_600_000;
 

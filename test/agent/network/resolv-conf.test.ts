@@ -2,11 +2,7 @@
 // one.
 
 import { expect, test } from "vitest";
-import {
-  hasManagedResolvConf,
-  parseNameservers,
-  renderResolvConf,
-} from "../../../workers/agent/network/dns/resolv-conf.ts";
+import { hasManagedResolvConf, parseNameservers, renderResolvConf } from "#workers/agent/network/dns/resolv-conf.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 import { meshOf } from "./network-fixtures.ts";
 

@@ -3,9 +3,9 @@
 
 import { type Answer, decode, encode, type Packet } from "dns-packet";
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import { respond, Responder } from "../../../workers/agent/network/dns/respond.ts";
-import { Zone } from "../../../workers/agent/network/dns/zone.ts";
+import { asId } from "#core/model/ids.ts";
+import { respond, Responder } from "#workers/agent/network/dns/respond.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";
 
 const many = Array.from({ length: 40 }, (_, at) => endpoint(1, 100 + at, { slot: at + 1 }));

@@ -1,12 +1,12 @@
 // Tests which services a node reports as active, so that they do not go to sleep.
 
 import { expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { Activator } from "../../../workers/agent/network/activator/activator.ts";
-import { ServiceActivityReporter } from "../../../workers/agent/network/activator/service-activity.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { silentLog } from "../../fakes/silent-log.ts";
+import { asId } from "#core/model/ids.ts";
+import type { NetworkView } from "#ports/node-network.ts";
+import { Activator } from "#workers/agent/network/activator/activator.ts";
+import { ServiceActivityReporter } from "#workers/agent/network/activator/service-activity.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 
 test("a function without traffic is active as long as it has work that goes on after its answers", async () => {
   const clock = new FakeClock();

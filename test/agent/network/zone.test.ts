@@ -2,8 +2,8 @@
 // named ports and reverse lookups.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import { type DnsClient, Zone } from "../../../workers/agent/network/dns/zone.ts";
+import { asId } from "#core/model/ids.ts";
+import { type DnsClient, Zone } from "#workers/agent/network/dns/zone.ts";
 import { inNetworks, viewOf } from "../firewall/views.ts";
 import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";
 

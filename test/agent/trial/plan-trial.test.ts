@@ -1,10 +1,10 @@
 // Tests which container the trial of a backup gets, and which services get none.
 
 import { expect, test } from "vitest";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { PROGRAM_IMAGE } from "../../../src/core/model/program.ts";
-import type { ContainerSpec, Mount } from "../../../src/core/model/service-spec.ts";
-import { planTrial, type Trial, type TrialInput } from "../../../workers/agent/trial/plan-trial.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { PROGRAM_IMAGE } from "#core/model/program.ts";
+import type { ContainerSpec, Mount } from "#core/model/service-spec.ts";
+import { planTrial, type Trial, type TrialInput } from "#workers/agent/trial/plan-trial.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 
 const GIB = 1024 ** 3;

@@ -2,12 +2,12 @@
 
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import { trialName } from "../../../src/core/model/verification.ts";
-import type { TrialStart } from "../../../src/core/protocol/verify-calls.ts";
-import { createSubstitute, findOtherData } from "../../../workers/agent/trial/substitutes.ts";
-import { Trials } from "../../../workers/agent/trial/trials.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { ContainerSpec } from "#core/model/service-spec.ts";
+import { trialName } from "#core/model/verification.ts";
+import type { TrialStart } from "#core/protocol/verify-calls.ts";
+import { createSubstitute, findOtherData } from "#workers/agent/trial/substitutes.ts";
+import { Trials } from "#workers/agent/trial/trials.ts";
 import { AgentWorld, taskAssignmentOf } from "../agent-world.ts";
 import { LocalNode } from "../volumes/local-node.ts";
 

@@ -4,12 +4,12 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { describe, expect, test, vi } from "vitest";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
-import { tarOf } from "../../tar-archive.ts";
-import { type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
-import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
-import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { validateTarStream } from "#core/protocol/tar-validation.ts";
+import { tarOf } from "#test/tar-archive.ts";
+import { type Lineage, nextLineage } from "#core/model/data-history.ts";
+import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
+import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
 import { CONTAINER, contentsOf, DATA, INCOMING, mountDisk, useTwoNodes, VOLUME } from "./two-nodes.ts";
 
 const { from, to, volumes, write, failReads, fill } = useTwoNodes();

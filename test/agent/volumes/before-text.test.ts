@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { findFailure, withCheckedCommands } from "../../../workers/agent/volumes/backup/before-text.ts";
+import { findFailure, withCheckedCommands } from "#workers/agent/volumes/backup/before-text.ts";
 
 const WORDS = ["a", "'b; c'", '"d; $x"', '"$(echo "e;f")"', "`echo g`", "\\;", "h#i", "${x:-j;k}", "\\\n l", "'\n'"];
 const SEPARATORS = [

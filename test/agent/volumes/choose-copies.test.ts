@@ -7,8 +7,8 @@ import {
   chooseFolders,
   logSegmentTest,
   type MeasuredFile,
-} from "../../../workers/agent/volumes/moment/choose-copies.ts";
-import { parseFileState } from "../../../workers/agent/volumes/moment/file-states.ts";
+} from "#workers/agent/volumes/moment/choose-copies.ts";
+import { parseFileState } from "#workers/agent/volumes/moment/file-states.ts";
 
 const NOW_MS = 100_000_000;
 const SIZE = 50_000_000;

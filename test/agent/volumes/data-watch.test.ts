@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { DataWatch } from "../../../workers/agent/volumes/data-watch.ts";
-import { template } from "../../fakes/world-model.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { DataWatch } from "#workers/agent/volumes/data-watch.ts";
+import { template } from "#test/fakes/world-model.ts";
 
 const TASK = { taskId: "t1", container: template({ volume: "data" }).container } as TaskAssignment;
 

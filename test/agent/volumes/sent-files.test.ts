@@ -14,11 +14,11 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashBytes } from "../../../src/cli/compose-disk.ts";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { digestOfFiles, fileContent } from "../../../src/core/volumes/folder-changes.ts";
-import { journalPathOf } from "../../../workers/agent/volumes/sent-files/read-volume.ts";
-import { SentFilesStore } from "../../../workers/agent/volumes/sent-files/sent-files-store.ts";
+import { hashBytes } from "#cli/compose-disk.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { digestOfFiles, fileContent } from "#core/volumes/folder-changes.ts";
+import { journalPathOf } from "#workers/agent/volumes/sent-files/read-volume.ts";
+import { SentFilesStore } from "#workers/agent/volumes/sent-files/sent-files-store.ts";
 
 type Files = Readonly<Record<string, string>>;
 

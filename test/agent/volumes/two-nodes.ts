@@ -1,10 +1,10 @@
 // Defines a test fixture: two nodes in scratch folders, with the coordinator's clients for their volumes.
 
 import { afterAll, beforeEach, onTestFinished } from "vitest";
-import { createVolumeClient, type VolumeClientInput } from "../../../src/coordinator/volumes/volume-client.ts";
-import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
-import type { Volume } from "../../../src/core/model/records.ts";
-import type { MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/volume-client.ts";
+import { createVolumeReplicaClient } from "#coordinator/volumes/volume-replica-client.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { MountingContainer } from "#ports/engine-volumes.ts";
 import { LocalNode, localTransports } from "./local-node.ts";
 import { DESCRIBE_CONTENTS, FILL } from "./sample-files.ts";
 

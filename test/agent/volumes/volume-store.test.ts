@@ -4,14 +4,14 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { type DataHistory, type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
-import type { ActivateRequest } from "../../../src/core/protocol/volume-store-calls.ts";
-import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
-import { mustKeepReplica } from "../../../workers/agent/volumes/store/history-rules.ts";
-import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
-import { VolumeStore } from "../../../workers/agent/volumes/store/volume-store.ts";
-import { VolumeNode } from "../../fakes/volume-node.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { type DataHistory, type Lineage, nextLineage } from "#core/model/data-history.ts";
+import type { ActivateRequest } from "#core/protocol/volume-store-calls.ts";
+import type { EngineVolume } from "#ports/engine-volumes.ts";
+import { mustKeepReplica } from "#workers/agent/volumes/store/history-rules.ts";
+import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
+import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
+import { VolumeNode } from "#test/fakes/volume-node.ts";
 import { LocalNode } from "./local-node.ts";
 
 const FIRST = nextLineage("g1");

@@ -1,7 +1,7 @@
 // Tests that the stacks of a confined token cannot take all addresses of a node, which other stacks need for new tasks.
 
 import { expect, test } from "vitest";
-import { MAX_CONFINED_ADDRESSES } from "../../../src/core/place/filters.ts";
+import { MAX_CONFINED_ADDRESSES } from "#core/place/filters.ts";
 import { deploy, serve, type Serving } from "../serving.ts";
 import { confinedTo, grant, stack } from "./set-up.ts";
 

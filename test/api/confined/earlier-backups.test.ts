@@ -1,10 +1,10 @@
 // Tests that an admin is not advised to restore backups that may be another stack's into a confined token's volume.
 
 import { expect, test } from "vitest";
-import { checkForeignBackups } from "../../../src/core/backups/ownership.ts";
-import { unclaimedVolume } from "../../../src/core/commands/volumes/backup-sources.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Snapshot } from "../../../src/core/model/volume-backup.ts";
+import { checkForeignBackups } from "#core/backups/ownership.ts";
+import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Snapshot } from "#core/model/volume-backup.ts";
 import { grant, setUp } from "./set-up.ts";
 
 test.each(["a cause", "only a text"])(

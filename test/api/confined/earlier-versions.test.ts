@@ -2,9 +2,9 @@
 // secret, a volume or a network that is not granted.
 
 import { describe, expect, test } from "vitest";
-import type { StackSpec } from "../../../src/contract/service-spec.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
+import type { StackSpec } from "#contract/service-spec.ts";
+import { asId } from "#core/model/ids.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { deploy } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, setUp, stack, X } from "./set-up.ts";
 

@@ -2,11 +2,11 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { countValues, LARGE_BODY_BYTES, LargeBodies, MAX_CONFINED_VALUES } from "../../../src/api/large-bodies.ts";
-import { scopesOfToken } from "../../../src/auth/roles.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { countValues, LARGE_BODY_BYTES, LargeBodies, MAX_CONFINED_VALUES } from "#api/large-bodies.ts";
+import { scopesOfToken } from "#auth/roles.ts";
+import { asId } from "#core/model/ids.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { refusal } from "../serving.ts";
 import { setUp } from "./set-up.ts";
 

@@ -1,12 +1,12 @@
 // Tests through the API that a confined token cannot reach another stack's objects or leftovers by their names.
 
 import { describe, expect, test } from "vitest";
-import { checkForeignBackups } from "../../../src/core/backups/ownership.ts";
-import type { Snapshot } from "../../../src/core/model/volume-backup.ts";
-import type { StackSpec } from "../../../src/contract/service-spec.ts";
-import { unclaimedVolume } from "../../../src/core/commands/volumes/backup-sources.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
+import { checkForeignBackups } from "#core/backups/ownership.ts";
+import type { Snapshot } from "#core/model/volume-backup.ts";
+import type { StackSpec } from "#contract/service-spec.ts";
+import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
 import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 

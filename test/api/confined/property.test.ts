@@ -2,10 +2,10 @@
 // random-run.ts checks every request. PROPERTY_SEED chooses other requests.
 
 import { expect, test } from "vitest";
-import { specOf } from "../../../src/core/facts/current-version.ts";
-import { copyState } from "../../../src/core/model/world.ts";
-import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import { copyState } from "#core/model/world.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { serve } from "../serving.ts";
 import { type Caller, type Contested, RandomRun, serviceOf, type Stack } from "./random-run.ts";
 import { stack as stackWith } from "./set-up.ts";

@@ -3,15 +3,15 @@
 // records and responses, and share no code with the guard.
 
 import { expect } from "vitest";
-import type { DavitClient } from "../../../src/client/types.ts";
-import type { StackSpec } from "../../../src/contract/service-spec.ts";
-import { specOf } from "../../../src/core/facts/current-version.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { secretUses } from "../../../src/core/model/secret.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { copyState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import { restore } from "../../core/restore/restored-world.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { StackSpec } from "#contract/service-spec.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { secretUses } from "#core/model/secret.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { copyState, RECORD_KINDS, type State } from "#core/model/world.ts";
+import { restore } from "#test/core/restore/restored-world.ts";
 import { deploy, type Serving } from "../serving.ts";
 import { confinedTo, stack as stackWith } from "./set-up.ts";
 

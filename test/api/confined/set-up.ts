@@ -1,10 +1,10 @@
 // Sets up a cluster with a confined token, and builds the stacks that the tests of such tokens deploy.
 
 import { expect } from "vitest";
-import { createClient } from "../../../src/client/client.ts";
-import type { DavitClient } from "../../../src/client/types.ts";
-import type { StackSpec } from "../../../src/contract/service-spec.ts";
-import { load } from "../../compose/harness.ts";
+import { createClient } from "#client/client.ts";
+import type { DavitClient } from "#client/types.ts";
+import type { StackSpec } from "#contract/service-spec.ts";
+import { load } from "#test/compose/harness.ts";
 import { populateCluster } from "../populate-cluster.ts";
 import { refusal, serve, type Serving } from "../serving.ts";
 

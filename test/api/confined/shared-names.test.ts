@@ -1,11 +1,11 @@
 // Tests that a confined stack and somebody else do not share an object only because they use the same name.
 
 import { describe, expect, test } from "vitest";
-import type { StackSpec } from "../../../src/contract/service-spec.ts";
-import { createOneOff, createOneOffFromTemplate } from "../../../src/core/commands/one-off.ts";
-import { confine } from "../../../src/core/confinement/confine.ts";
-import { withForeignNames } from "../../../src/core/confinement/foreign-names.ts";
-import { commandContext } from "../../fakes/command-context.ts";
+import type { StackSpec } from "#contract/service-spec.ts";
+import { createOneOff, createOneOffFromTemplate } from "#core/commands/one-off.ts";
+import { confine } from "#core/confinement/confine.ts";
+import { withForeignNames } from "#core/confinement/foreign-names.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
 import { deploy, refusal } from "../serving.ts";
 

@@ -1,14 +1,14 @@
 // Tests what a confined token can do to another stack through a volume, a network or a service that both use.
 
 import { describe, expect, test } from "vitest";
-import { confinedBackend, createSearchQueues, MAX_SEARCHES_PER_NODE } from "../../../src/api/confined/backend.ts";
-import { checkKeysAreNotEmpty } from "../../../src/core/commands/volumes/backup-secrets.ts";
-import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
-import { visibleState } from "../../../src/core/confinement/visible-state.ts";
-import { asId } from "../../../src/core/model/ids.ts";
+import { confinedBackend, createSearchQueues, MAX_SEARCHES_PER_NODE } from "#api/confined/backend.ts";
+import { checkKeysAreNotEmpty } from "#core/commands/volumes/backup-secrets.ts";
+import { repositoryCheckKey } from "#core/commands/volumes/repository-checks.ts";
+import { visibleState } from "#core/confinement/visible-state.ts";
+import { asId } from "#core/model/ids.ts";
 import { deploy, refusal, serve } from "../serving.ts";
 import { backup, confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack } from "./set-up.ts";
-import { listsOf, pinFrom } from "../../fakes/pins.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
 

@@ -1,9 +1,9 @@
 // Tests that what a confined token has written does not run with a setting that an admin adds without a grant.
 
 import { describe, expect, test } from "vitest";
-import { addImage } from "../../../src/core/commands/images.ts";
-import { confine } from "../../../src/core/confinement/confine.ts";
-import { DockerClient, plainService, stackLabel, withContainer } from "../../docker-api/serving.ts";
+import { addImage } from "#core/commands/images.ts";
+import { confine } from "#core/confinement/confine.ts";
+import { DockerClient, plainService, stackLabel, withContainer } from "#test/docker-api/serving.ts";
 import { deploy, refusal, type Serving } from "../serving.ts";
 import { backup, grant, MOUNTS_D, setUp, stack, X } from "./set-up.ts";
 

@@ -1,10 +1,10 @@
 // Tests through the API what a confined token sees of the cluster.
 
 import { describe, expect, test } from "vitest";
-import { confinedBackend, createSearchQueues } from "../../../src/api/confined/backend.ts";
-import { confinedRefusalOf } from "../../../src/api/confined/endpoints.ts";
-import { ENDPOINTS } from "../../../src/contract/api.ts";
-import { NodeLogs } from "../../fakes/node-logs.ts";
+import { confinedBackend, createSearchQueues } from "#api/confined/backend.ts";
+import { confinedRefusalOf } from "#api/confined/endpoints.ts";
+import { ENDPOINTS } from "#contract/api.ts";
+import { NodeLogs } from "#test/fakes/node-logs.ts";
 import { collect, deploy, refusal, serve, type Serving, until } from "../serving.ts";
 import { confinedTo, forbidden, grant, MOUNTS_D, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 

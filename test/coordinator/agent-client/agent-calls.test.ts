@@ -6,10 +6,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { type AgentCalls, createAgentCalls } from "../../../src/coordinator/agent-client/agent-calls.ts";
-import { createAgentClient } from "../../../src/coordinator/agent-client/client.ts";
-import type { AgentLogLine } from "../../../src/core/protocol/agent-api.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { type AgentCalls, createAgentCalls } from "#coordinator/agent-client/agent-calls.ts";
+import { createAgentClient } from "#coordinator/agent-client/client.ts";
+import type { AgentLogLine } from "#core/protocol/agent-api.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 const world = new WorldModel();
 const node = world.state.node.get(world.node("n1")) ?? expect.fail("no node");

@@ -1,15 +1,15 @@
 // Tests the certificate loop against an in-memory certificate authority: when it renews, and what its requests contain.
 
 import { expect, onTestFinished, test } from "vitest";
-import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import { renewCertificate, validateCertificateReferences } from "../../../src/core/commands/certificates.ts";
-import { buildCertificateSection } from "../../../src/core/routes/ingress-routes.ts";
-import { CertificateController } from "../../../src/coordinator/certificates/certificate-controller.ts";
-import { emptyState } from "../../../src/core/model/world.ts";
-import { type CertificateIssuer, IssueRefusedError, type IssueRequest } from "../../../src/ports/certificate-issuer.ts";
-import type { Store } from "../../../src/ports/store.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { renewCertificate, validateCertificateReferences } from "#core/commands/certificates.ts";
+import { buildCertificateSection } from "#core/routes/ingress-routes.ts";
+import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
+import { emptyState } from "#core/model/world.ts";
+import { type CertificateIssuer, IssueRefusedError, type IssueRequest } from "#ports/certificate-issuer.ts";
+import type { Store } from "#ports/store.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const DAY_MS = 86_400_000;
 const HOST = "shop.example.com";

@@ -1,7 +1,7 @@
 // Tests the list of hosts whose join is in progress.
 
 import { expect, test } from "vitest";
-import { ActiveJoins } from "../../../src/coordinator/nodes/active-joins.ts";
+import { ActiveJoins } from "#coordinator/nodes/active-joins.ts";
 
 test("while a host is joining the cluster, it is listed together with the join steps that are running", () => {
   const joins = new ActiveJoins();

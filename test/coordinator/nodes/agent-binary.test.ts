@@ -6,8 +6,8 @@ import { mkdtempSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { createAgentBinaryProvider } from "../../../src/coordinator/nodes/agent-binary.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { createAgentBinaryProvider } from "#coordinator/nodes/agent-binary.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 /** Large enough for several chunks, which differ from each other. */
 const VERSION_1 = Buffer.from(Array.from({ length: 1_500_000 }, (_, at) => (at * at) % 251));

@@ -4,16 +4,16 @@
 import { createHash } from "node:crypto";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { AgentUpgrades } from "../../../src/coordinator/nodes/agent-upgrades.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { ExecOptions, ExecResult } from "../../../src/ports/host-shell.ts";
-import { authorizedKeysLine } from "../../../src/ssh/bootstrap/access.ts";
-import { TOOL_PROGRAMS } from "../../../src/ssh/bootstrap/network-plan.ts";
-import { PREFLIGHT_SCRIPT } from "../../../src/ssh/bootstrap/preflight-script.ts";
-import { DialPolicy } from "../../../src/ssh/dial-policy.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
-import { preflightOutput } from "../../ssh/host-facts.ts";
+import { AgentUpgrades } from "#coordinator/nodes/agent-upgrades.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ExecOptions, ExecResult } from "#ports/host-shell.ts";
+import { authorizedKeysLine } from "#ssh/bootstrap/access.ts";
+import { TOOL_PROGRAMS } from "#ssh/bootstrap/network-plan.ts";
+import { PREFLIGHT_SCRIPT } from "#ssh/bootstrap/preflight-script.ts";
+import { DialPolicy } from "#ssh/dial-policy.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
+import { preflightOutput } from "#test/ssh/host-facts.ts";
 
 const hash = (content: string | Uint8Array): string => createHash("sha256").update(content).digest("hex");
 const [OLD, NEW] = [hash("old"), hash("new")];

@@ -1,16 +1,16 @@
 // Tests which nodes meet constraints on `node.role`: promoted nodes, or else the coordinator's host.
 
 import { expect, test } from "vitest";
-import { DefaultManagerController } from "../../../src/coordinator/nodes/default-manager-controller.ts";
-import { removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { parseConstraint } from "../../../src/core/facts/constraint.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { DefaultManagerController } from "#coordinator/nodes/default-manager-controller.ts";
+import { removeNode, updateNode } from "#core/commands/nodes.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { parseConstraint } from "#core/facts/constraint.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 function cluster() {
   const model = new WorldModel();

@@ -1,14 +1,14 @@
 // Tests when the coordinator upgrades edge nodes in the background, and when it gives up.
 
 import { expect, test } from "vitest";
-import { EdgeUpgradeController } from "../../../src/coordinator/nodes/edge-upgrade-controller.ts";
-import { requestEdgeUpgrade } from "../../../src/core/commands/edge-upgrades.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { EdgeUpgradeController } from "#coordinator/nodes/edge-upgrade-controller.ts";
+import { requestEdgeUpgrade } from "#core/commands/edge-upgrades.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 /** Each attempt takes ten seconds, and fails with the next of `errors`. */
 function cluster(...errors: DavitError[]) {

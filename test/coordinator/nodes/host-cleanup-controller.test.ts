@@ -2,15 +2,15 @@
 // retries have a time limit, and cleanup pauses during a join.
 
 import { expect, test } from "vitest";
-import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import { type CleanupResult, HostCleanupController } from "../../../src/coordinator/nodes/host-cleanup-controller.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../../src/core/model/host-leftovers.ts";
-import { emptyState } from "../../../src/core/model/world.ts";
-import type { CommitResult, Store } from "../../../src/ports/store.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock, settle } from "../../fakes/fake-clock.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { type CleanupResult, HostCleanupController } from "#coordinator/nodes/host-cleanup-controller.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "#core/model/host-leftovers.ts";
+import { emptyState } from "#core/model/world.ts";
+import type { CommitResult, Store } from "#ports/store.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
 
 const ID = asId<"node">("n2");
 const MINUTE_MS = 60_000;

@@ -5,29 +5,29 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { duplexPair } from "node:stream";
 import { expect, test } from "vitest";
-import { answerDevice } from "../../../src/coordinator/nodes/device-requests.ts";
-import { InvitationController } from "../../../src/coordinator/nodes/invitation-controller.ts";
-import { revokeInvitation } from "../../../src/core/commands/invitations.ts";
-import { removeNode } from "../../../src/core/commands/nodes.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { INVITATION_LIFETIME_MS, MAX_INVITATIONS } from "../../../src/core/model/node-invitation.ts";
-import type { Node } from "../../../src/core/model/records.ts";
-import { Tunnel } from "../../../src/core/protocol/tunnel.ts";
+import { answerDevice } from "#coordinator/nodes/device-requests.ts";
+import { InvitationController } from "#coordinator/nodes/invitation-controller.ts";
+import { revokeInvitation } from "#core/commands/invitations.ts";
+import { removeNode } from "#core/commands/nodes.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { INVITATION_LIFETIME_MS, MAX_INVITATIONS } from "#core/model/node-invitation.ts";
+import type { Node } from "#core/model/records.ts";
+import { Tunnel } from "#core/protocol/tunnel.ts";
 import {
   type JoinCall,
   type JoinCalls,
   signMessage,
   UNKNOWN_INVITATION_LINE,
   verifyMessage,
-} from "../../../src/ssh/invitation/messages.ts";
-import { decodeToken, loginKeyOf } from "../../../src/ssh/invitation/token.ts";
-import { createSystemRandom } from "../../../src/system/random.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+} from "#ssh/invitation/messages.ts";
+import { decodeToken, loginKeyOf } from "#ssh/invitation/token.ts";
+import { createSystemRandom } from "#system/random.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 function newDevice(host = "192.168.1.5"): JoinCalls["register"]["request"] {
   const keys = {

@@ -3,11 +3,11 @@
 
 import { Webhook } from "standardwebhooks";
 import { describe, expect, test } from "vitest";
-import type { NotificationChannelKind } from "../../../src/contract/constants.ts";
-import { createSender } from "../../../src/coordinator/notifications/sender.ts";
-import { composeMessage } from "../../../src/core/notifications/message.ts";
-import { createSystemClock } from "../../../src/system/clock.ts";
-import { type Receiver, startReceiver } from "../../fakes/http-receiver.ts";
+import type { NotificationChannelKind } from "#contract/constants.ts";
+import { createSender } from "#coordinator/notifications/sender.ts";
+import { composeMessage } from "#core/notifications/message.ts";
+import { createSystemClock } from "#system/clock.ts";
+import { type Receiver, startReceiver } from "#test/fakes/http-receiver.ts";
 import { serviceDown } from "./problem-examples.ts";
 
 const MARKUP = "<!channel> <@U1> @everyone ``` [a](https://example.org) *b* &amp;";

@@ -3,19 +3,19 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { NotificationChannelKind } from "../../../src/contract/constants.ts";
-import type { ControllerStatus } from "../../../src/contract/controllers.ts";
-import type { ClusterProblem } from "../../../src/contract/status.ts";
-import { NotificationController } from "../../../src/coordinator/notifications/notification-controller.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import type { Message } from "../../../src/core/notifications/message.ts";
-import type { SendFailure } from "../../../src/core/notifications/outbox.ts";
-import { channelProblems } from "../../../src/core/problems/channels.ts";
-import { controllerProblems } from "../../../src/core/problems/controllers.ts";
-import { createSystemRandom } from "../../../src/system/random.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import type { NotificationChannelKind } from "#contract/constants.ts";
+import type { ControllerStatus } from "#contract/controllers.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import type { Message } from "#core/notifications/message.ts";
+import type { SendFailure } from "#core/notifications/outbox.ts";
+import { channelProblems } from "#core/problems/channels.ts";
+import { controllerProblems } from "#core/problems/controllers.ts";
+import { createSystemRandom } from "#system/random.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 import { diskLow, inMaintenance, jobFailed, meshDown, nodeDown, serviceDown } from "./problem-examples.ts";
 
 const MINUTE = 60;

@@ -1,7 +1,7 @@
 // Builds problems for the tests of notifications.
 
-import type { ClusterProblem } from "../../../src/contract/status.ts";
-import { createProblem, subjectOf } from "../../../src/core/problems/problem.ts";
+import type { ClusterProblem } from "#contract/status.ts";
+import { createProblem, subjectOf } from "#core/problems/problem.ts";
 
 type Changes = Partial<Pick<ClusterProblem, "severity" | "summary" | "reason" | "remedy" | "causedByNode">>;
 

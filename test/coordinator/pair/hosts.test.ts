@@ -8,20 +8,20 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { StandbyView } from "../../../src/contract/standby.ts";
-import { serveForwarded, startForwarding } from "../../../src/coordinator/pair/hosts/forwarding.ts";
-import { LayerSender, receiveLayers } from "../../../src/coordinator/pair/hosts/layers.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { serveForwarded, startForwarding } from "#coordinator/pair/hosts/forwarding.ts";
+import { LayerSender, receiveLayers } from "#coordinator/pair/hosts/layers.ts";
 import {
   listenOnPrivateSocket,
   type MemberDialer,
   type MemberHandler,
   serveMemberStream,
   writeJsonLine,
-} from "../../../src/coordinator/pair/hosts/member-socket.ts";
-import { toPeerStream } from "../../../src/coordinator/pair/hosts/network.ts";
-import { type ImageBlob, UPLOAD_RESERVE_BYTES } from "../../../src/core/model/image.ts";
-import { BlobStore } from "../../../src/images/blob-store.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+} from "#coordinator/pair/hosts/member-socket.ts";
+import { toPeerStream } from "#coordinator/pair/hosts/network.ts";
+import { type ImageBlob, UPLOAD_RESERVE_BYTES } from "#core/model/image.ts";
+import { BlobStore } from "#images/blob-store.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 function folder(): string {
   const made = mkdtempSync(join(tmpdir(), "davit-pair-"));

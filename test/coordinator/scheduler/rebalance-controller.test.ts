@@ -2,17 +2,17 @@
 // capacity for five minutes.
 
 import { describe, expect, test } from "vitest";
-import type { DavitEvent } from "../../../src/core/model/records.ts";
-import type { TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
-import { isHealthy } from "../../../src/core/facts/tasks.ts";
-import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import { RebalanceController } from "../../../src/coordinator/scheduler/rebalance-controller.ts";
-import type { Store } from "../../../src/ports/store.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../../core/place/placing.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { template, type WorldModel } from "../../fakes/world-model.ts";
+import type { DavitEvent } from "#core/model/records.ts";
+import type { TaskTemplate } from "#core/model/service-spec.ts";
+import { versionKey } from "#core/model/world.ts";
+import { isHealthy } from "#core/facts/tasks.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { RebalanceController } from "#coordinator/scheduler/rebalance-controller.ts";
+import type { Store } from "#ports/store.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "#test/core/place/placing.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { template, type WorldModel } from "#test/fakes/world-model.ts";
 
 const MINUTE_MS = 60_000;
 

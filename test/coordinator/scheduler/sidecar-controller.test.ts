@@ -1,24 +1,24 @@
 // Tests `network_mode: service:NAME` from the Compose file to the planner: replicas, placement, and what is refused.
 
 import { expect, test } from "vitest";
-import { SidecarController } from "../../../src/coordinator/scheduler/sidecar-controller.ts";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { scaleDownIdle, wakeServices } from "../../../src/core/commands/idle-scaling.ts";
-import { createOneOff } from "../../../src/core/commands/one-off.ts";
-import { resolveService } from "../../../src/core/commands/resolve.ts";
-import { removeService, scaleService, updateService } from "../../../src/core/commands/services.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
-import { volumeGroupOf } from "../../../src/core/volumes/volume-groups.ts";
-import { measureStacks } from "../../../src/core/facts/stack-size.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { load } from "../../compose/harness.ts";
-import { expectSteadyState, nodeId, nodes, placeOf, waitReasons } from "../../core/place/placing.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { allLists, pinFrom } from "../../fakes/pins.ts";
+import { SidecarController } from "#coordinator/scheduler/sidecar-controller.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { Command } from "#core/commands/command.ts";
+import { scaleDownIdle, wakeServices } from "#core/commands/idle-scaling.ts";
+import { createOneOff } from "#core/commands/one-off.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { removeService, scaleService, updateService } from "#core/commands/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { startService, stopService } from "#core/commands/stop-start.ts";
+import { volumeGroupOf } from "#core/volumes/volume-groups.ts";
+import { measureStacks } from "#core/facts/stack-size.ts";
+import { asId } from "#core/model/ids.ts";
+import { load } from "#test/compose/harness.ts";
+import { expectSteadyState, nodeId, nodes, placeOf, waitReasons } from "#test/core/place/placing.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 function podFile(main: object = {}, sidecar: object = {}): string {
   const services = {

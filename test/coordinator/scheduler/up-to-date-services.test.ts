@@ -2,14 +2,14 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { UpToDateServices } from "../../../src/coordinator/scheduler/up-to-date-services.ts";
-import { asId, idSourceFrom, type NodeId } from "../../../src/core/model/ids.ts";
-import { copyState, type World } from "../../../src/core/model/world.ts";
-import { plan, type UpToDateService } from "../../../src/core/plan/plan.ts";
-import { createNextRunCalculator } from "../../../src/system/calendar.ts";
-import { anyEvent, RandomScenario } from "../../core/plan/random-scenario.ts";
-import { diffStates } from "../../fakes/difference.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { UpToDateServices } from "#coordinator/scheduler/up-to-date-services.ts";
+import { asId, idSourceFrom, type NodeId } from "#core/model/ids.ts";
+import { copyState, type World } from "#core/model/world.ts";
+import { plan, type UpToDateService } from "#core/plan/plan.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import { anyEvent, RandomScenario } from "#test/core/plan/random-scenario.ts";
+import { diffStates } from "#test/fakes/difference.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const nextRunTime = createNextRunCalculator();
 

@@ -1,7 +1,7 @@
 // Tests that assignments for many nodes are sent in time slices, and that none is forgotten.
 
 import { expect, test } from "vitest";
-import { AssignmentsThrottle } from "../../../src/coordinator/sessions/assignments-throttle.ts";
+import { AssignmentsThrottle } from "#coordinator/sessions/assignments-throttle.ts";
 import { WorkClock } from "./work-clock.ts";
 
 test("slow sending continues in later time slices, and a node that changes again meanwhile is sent its assignments again", async () => {

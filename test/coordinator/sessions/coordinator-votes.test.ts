@@ -1,11 +1,11 @@
 // Tests what the refusal of an edge node does to the coordinator.
 
 import { expect, test } from "vitest";
-import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import { CoordinatorVotes } from "../../../src/coordinator/sessions/coordinator-votes.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { withSites } from "../../fakes/sites.ts";
+import type { CommitQueue } from "#coordinator/commit-queue.ts";
+import { CoordinatorVotes } from "#coordinator/sessions/coordinator-votes.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { withSites } from "#test/fakes/sites.ts";
 
 test("edge nodes that refuse the coordinator do not pause it, and are believed only with proof", () => {
   const { world, shop1, shop2, lab1 } = withSites();

@@ -2,12 +2,12 @@
 // whenever it changes.
 
 import { expect, test } from "vitest";
-import type { CommitQueue, CommitRequest } from "../../../src/coordinator/commit-queue.ts";
-import { ShuttingDownNodes } from "../../../src/coordinator/sessions/shutting-down-nodes.ts";
-import type { State } from "../../../src/core/model/world.ts";
-import { silentLog } from "../../fakes/silent-log.ts";
-import { template } from "../../fakes/world-model.ts";
-import { nodeId, nodes, placesOf, replicated } from "../../core/place/placing.ts";
+import type { CommitQueue, CommitRequest } from "#coordinator/commit-queue.ts";
+import { ShuttingDownNodes } from "#coordinator/sessions/shutting-down-nodes.ts";
+import type { State } from "#core/model/world.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
+import { template } from "#test/fakes/world-model.ts";
+import { nodeId, nodes, placesOf, replicated } from "#test/core/place/placing.ts";
 
 test("while a node shuts down, the coordinator reports to it how many of its tasks are still moving, and emits a single event for these moves", () => {
   const world = nodes(2);

@@ -1,9 +1,9 @@
 // Tests which nodes get their assignments again after a commit.
 
 import { expect, test } from "vitest";
-import { NodeTaskIndex } from "../../../src/coordinator/sessions/sessions.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { NodeTaskIndex } from "#coordinator/sessions/sessions.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 test("new limits on logs are sent to every node, even if none of its tasks changes", () => {
   const model = new WorldModel();

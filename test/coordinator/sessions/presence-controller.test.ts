@@ -2,14 +2,14 @@
 // a full disk do not distort the result.
 
 import { describe, expect, test } from "vitest";
-import { DiskFullError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import { PresenceController } from "../../../src/coordinator/sessions/presence-controller.ts";
-import type { Commit, Store } from "../../../src/ports/store.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { PresenceController } from "#coordinator/sessions/presence-controller.ts";
+import type { Commit, Store } from "#ports/store.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 describe("node presence", () => {
   test("when many nodes connect, disconnect or are lost together, the coordinator updates their states once and records all losses in one commit", async () => {

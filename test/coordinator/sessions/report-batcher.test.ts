@@ -1,14 +1,14 @@
 // Tests that agent reports reach the state, even when the batch that contained them is rejected.
 
 import { expect, test } from "vitest";
-import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import { BATCH_MS, ReportBatcher } from "../../../src/coordinator/sessions/report-batcher.ts";
-import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
-import { asId, type TaskId } from "../../../src/core/model/ids.ts";
-import type { EventDraft, TaskStatus } from "../../../src/core/model/records.ts";
-import { emptyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
-import type { Commit, CommitResult, Store } from "../../../src/ports/store.ts";
-import { FakeClock, settle } from "../../fakes/fake-clock.ts";
+import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { BATCH_MS, ReportBatcher } from "#coordinator/sessions/report-batcher.ts";
+import { DavitError, DiskFullError } from "#core/model/errors.ts";
+import { asId, type TaskId } from "#core/model/ids.ts";
+import type { EventDraft, TaskStatus } from "#core/model/records.ts";
+import { emptyState, type MutableState, versionKey } from "#core/model/world.ts";
+import type { Commit, CommitResult, Store } from "#ports/store.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, with: () => SILENT };
 

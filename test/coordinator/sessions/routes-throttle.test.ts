@@ -2,7 +2,7 @@
 // expensive.
 
 import { describe, expect, test } from "vitest";
-import { RoutesThrottle } from "../../../src/coordinator/sessions/routes-throttle.ts";
+import { RoutesThrottle } from "#coordinator/sessions/routes-throttle.ts";
 import { WorkClock } from "./work-clock.ts";
 
 function sessionsOn(clock: WorkClock, count: number, eachMs: number) {

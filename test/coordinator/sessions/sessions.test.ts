@@ -1,12 +1,12 @@
 // Tests what the coordinator does when two connections to one node overlap. The test plays the agents.
 
 import { expect, test } from "vitest";
-import { Sessions } from "../../../src/coordinator/sessions/sessions.ts";
-import { type AgentFrame, HANDSHAKE_VERSION } from "../../../src/core/protocol/frames.ts";
-import { CoordinatorSide, createKeys } from "../../agent/coordinator-side.ts";
-import { createLink, type Link, until } from "../../agent/link.ts";
-import { nodeId, nodes } from "../../core/place/placing.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { Sessions } from "#coordinator/sessions/sessions.ts";
+import { type AgentFrame, HANDSHAKE_VERSION } from "#core/protocol/frames.ts";
+import { CoordinatorSide, createKeys } from "#test/agent/coordinator-side.ts";
+import { createLink, type Link, until } from "#test/agent/link.ts";
+import { nodeId, nodes } from "#test/core/place/placing.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 const WELCOME = { type: "welcome", node: {}, tasks: [], assignmentHashes: {} } as unknown as AgentFrame;
 

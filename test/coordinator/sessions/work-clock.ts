@@ -1,6 +1,6 @@
 // Provides a fake clock that also advances when work is done.
 
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 export class WorkClock extends FakeClock {
   #workedMs = 0;

@@ -1,15 +1,12 @@
 // Tests when state backups are sent to nodes: soon after a change, at a limited rate, and a last time at shutdown.
 
 import { describe, expect, test } from "vitest";
-import {
-  MIN_BACKUP_INTERVAL_MS,
-  StateBackupController,
-} from "../../../src/coordinator/state-backups/state-backup-controller.ts";
-import type { PackedBackup } from "../../../src/core/model/backup.ts";
-import type { Change, Node } from "../../../src/core/model/records.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock, settle } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { MIN_BACKUP_INTERVAL_MS, StateBackupController } from "#coordinator/state-backups/state-backup-controller.ts";
+import type { PackedBackup } from "#core/model/backup.ts";
+import type { Change, Node } from "#core/model/records.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 const SERVICE_CHANGE = { op: "delete", kind: "service", id: "s" } as const satisfies Change;
 const STATUS_CHANGE = { op: "delete", kind: "taskStatus", id: "t" } as const satisfies Change;

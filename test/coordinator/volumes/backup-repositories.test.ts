@@ -2,16 +2,16 @@
 // backup.
 
 import { expect, test } from "vitest";
-import { volumeBackupView } from "../../../src/api/volumes/backup-views.ts";
-import { createSecretEncrypter } from "../../../src/auth/secret-values.ts";
-import { ensureDefaultPassword } from "../../../src/core/commands/volumes/backup-secrets.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { completeTransfer, cancelTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
-import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import { PASSWORD_SECRET } from "../../../src/core/model/volume-backup.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { volumeBackupView } from "#api/volumes/backup-views.ts";
+import { createSecretEncrypter } from "#auth/secret-values.ts";
+import { ensureDefaultPassword } from "#core/commands/volumes/backup-secrets.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { backUpVolume, restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { completeTransfer, cancelTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { PASSWORD_SECRET } from "#core/model/volume-backup.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { finishTransfers, KEY, Scenario, volumeAfterMistake } from "./backup-scenario.ts";
 
 /** Makes a backup to /old, changes the volume's repository to `configured`, and restores. */

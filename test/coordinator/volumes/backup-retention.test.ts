@@ -2,15 +2,15 @@
 // again.
 
 import { expect, test } from "vitest";
-import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { hasProtectedBackups } from "../../../src/core/backups/holds.ts";
-import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { completeTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
-import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { hasProtectedBackups } from "#core/backups/holds.ts";
+import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { finishTransfers, Scenario, volumeAfterMistake } from "./backup-scenario.ts";
 
 test("after a volume has lost most of its data, no old backups of the volume are removed until the user agrees", async () => {

@@ -3,20 +3,20 @@
 
 import { randomBytes } from "node:crypto";
 import { expect } from "vitest";
-import { volumeBackupView } from "../../../src/api/volumes/backup-views.ts";
-import { createSecretEncrypter } from "../../../src/auth/secret-values.ts";
-import { decrypt } from "../../../src/auth/encryption.ts";
-import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
-import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
-import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
-import { backUpVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { completeTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
-import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
-import type { State, World } from "../../../src/core/model/world.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { volumeBackupView } from "#api/volumes/backup-views.ts";
+import { createSecretEncrypter } from "#auth/secret-values.ts";
+import { decrypt } from "#auth/encryption.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import type { BackupTarget } from "#coordinator/volumes/repository-client.ts";
+import { VolumeBackupController } from "#coordinator/volumes/volume-backup-controller.ts";
+import { backUpVolume } from "#core/commands/volumes/volume-backups.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import type { Snapshot, VolumeBackup } from "#core/model/volume-backup.ts";
+import type { State, World } from "#core/model/world.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 /** The outcome of the next call to a node: it succeeds, or the coordinator dies before it receives the result. */
 export type CallOutcome = "works" | "dies";

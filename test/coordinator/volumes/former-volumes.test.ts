@@ -3,12 +3,12 @@
 // Nor must a restored stack get the data of another stack that has used the volume's name since.
 
 import { expect, test } from "vitest";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 const VOLUME = { driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };

@@ -1,30 +1,30 @@
 // Defines a test fixture: the real volume controllers and the agents' real volume stores, on nodes whose disks are in
 // memory. The stack has one database with the volume `data`.
 
-import type { Controller } from "../../../src/coordinator/controllers/controller.ts";
-import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
-import { VolumeInventoryController } from "../../../src/coordinator/volumes/volume-inventory-controller.ts";
-import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
-import type { VolumeStoreClient } from "../../../src/coordinator/volumes/volume-store-client.ts";
-import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
-import { volumeView } from "../../../src/api/volumes/volume-views.ts";
-import type { VolumeView } from "../../../src/contract/volumes.ts";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { findByNameOrId } from "../../../src/core/commands/resolve.ts";
-import { useVolumeData } from "../../../src/core/commands/volumes/use-volume-data.ts";
-import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
-import type { Node, Volume } from "../../../src/core/model/records.ts";
-import { type StagingKind, stagingName } from "../../../src/core/model/staging-volume.ts";
-import { applyChanges, copyState, RECORD_KINDS, type State, type World } from "../../../src/core/model/world.ts";
-import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { VolumeNode } from "../../fakes/volume-node.ts";
+import type { Controller } from "#coordinator/controllers/controller.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import { VolumeInventoryController } from "#coordinator/volumes/volume-inventory-controller.ts";
+import { VolumeReplicaController } from "#coordinator/volumes/volume-replica-controller.ts";
+import type { VolumeStoreClient } from "#coordinator/volumes/volume-store-client.ts";
+import { VolumeTransferController } from "#coordinator/volumes/volume-transfer-controller.ts";
+import { volumeView } from "#api/volumes/volume-views.ts";
+import type { VolumeView } from "#contract/volumes.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { Command } from "#core/commands/command.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { asId, idSourceFrom } from "#core/model/ids.ts";
+import type { Node, Volume } from "#core/model/records.ts";
+import { type StagingKind, stagingName } from "#core/model/staging-volume.ts";
+import { applyChanges, copyState, RECORD_KINDS, type State, type World } from "#core/model/world.ts";
+import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { VolumeNode } from "#test/fakes/volume-node.ts";
 
 export class HistoryCluster {
   readonly shop = new Shop();

@@ -2,19 +2,19 @@
 // data, and the user chooses if davit cannot.
 
 import { expect, test } from "vitest";
-import { scaleService } from "../../../src/core/commands/services.ts";
-import { confirmDead } from "../../../src/core/commands/nodes.ts";
-import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { abandonVolumeData, removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
-import { unchanged } from "../../../src/core/commands/command.ts";
-import { awaitVolumesOf } from "../../../src/core/commands/volumes/node-data.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
-import { commandContext } from "../../fakes/command-context.ts";
+import { scaleService } from "#core/commands/services.ts";
+import { confirmDead } from "#core/commands/nodes.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
+import { unchanged } from "#core/commands/command.ts";
+import { awaitVolumesOf } from "#core/commands/volumes/node-data.ts";
+import { asId } from "#core/model/ids.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { HistoryCluster } from "./history-cluster.ts";
-import { pinFrom } from "../../fakes/pins.ts";
-import { putPin } from "../../../src/core/volumes/copy-list.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
+import { putPin } from "#core/volumes/copy-list.ts";
 import { COPY, problemsOf, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 /** Promotes the copy on n2 and writes to it. Then restores a backup of the coordinator in which the task runs on n1. */

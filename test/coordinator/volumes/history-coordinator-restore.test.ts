@@ -2,21 +2,21 @@
 // it has.
 
 import { expect, test } from "vitest";
-import { AssignmentDocuments } from "../../../src/coordinator/documents/assignment-documents.ts";
-import { removeService } from "../../../src/core/commands/services.ts";
-import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
-import { planVolumeReplicas } from "../../../src/core/commands/volumes/volume-replicas.ts";
-import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
-import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import { hasSameOriginAsLastBackup } from "../../../src/core/backups/kept-backups.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { applyChanges, copyState, type MutableState } from "../../../src/core/model/world.ts";
-import { volumeProblems } from "../../../src/core/problems/volumes.ts";
-import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/last-backup.ts";
-import { simHasher } from "../../sim/fakes/trust.ts";
+import { AssignmentDocuments } from "#coordinator/documents/assignment-documents.ts";
+import { removeService } from "#core/commands/services.ts";
+import { confirmDead, confirmUnknownHostDead, updateNode } from "#core/commands/nodes.ts";
+import { planVolumeReplicas } from "#core/commands/volumes/volume-replicas.ts";
+import { backupReadiness } from "#core/commands/volumes/due-backups.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { asId } from "#core/model/ids.ts";
+import { applyChanges, copyState, type MutableState } from "#core/model/world.ts";
+import { volumeProblems } from "#core/problems/volumes.ts";
+import { LAST_BACKUP_FILE } from "#workers/agent/volumes/last-backup.ts";
+import { simHasher } from "#test/sim/fakes/trust.ts";
 import { HistoryCluster } from "./history-cluster.ts";
-import { pinFrom } from "../../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { COPY, problemsOf, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 test.each([undefined, COPY])(

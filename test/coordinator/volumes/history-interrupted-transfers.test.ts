@@ -1,17 +1,17 @@
 // Tests moves and first syncs of a volume that lose their source. The data that has already arrived must be kept.
 
 import { expect, test } from "vitest";
-import { beginCutover } from "../../../src/core/commands/volumes/transfer-stages.ts";
-import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
-import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import { ownedStagingNames } from "../../../src/core/facts/staging-volumes.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { stagingName } from "../../../src/core/model/staging-volume.ts";
+import { beginCutover } from "#core/commands/volumes/transfer-stages.ts";
+import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { backupReadiness } from "#core/commands/volumes/due-backups.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { ownedStagingNames } from "#core/facts/staging-volumes.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { asId } from "#core/model/ids.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
 import { HistoryCluster } from "./history-cluster.ts";
-import { pinFrom } from "../../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { COPY, promote, RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 /** Starts a move to n2, and loses n1 when the write "b" has arrived in the staging volume. */

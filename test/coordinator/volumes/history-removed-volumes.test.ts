@@ -2,13 +2,13 @@
 // gets.
 
 import { expect, test } from "vitest";
-import { removeService, scaleService } from "../../../src/core/commands/services.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { abandonVolumeData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { pinFrom } from "../../fakes/pins.ts";
+import { removeService, scaleService } from "#core/commands/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { abandonVolumeData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { asId } from "#core/model/ids.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { RENEWAL_TURN_MS, started } from "./history-steps.ts";
 
 test("a service waits for the node with its kept data, and is marked once it starts empty, also after another removal", async () => {

@@ -1,12 +1,12 @@
 // Defines the steps that the tests of a volume's history share. They act on the cluster of history-cluster.ts.
 
-import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { importVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { emptyVolumeErrorMessage } from "../../../src/core/backups/volume-backups.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Volume } from "../../../src/core/model/records.ts";
-import { stagingName } from "../../../src/core/model/staging-volume.ts";
-import { volumeProblems } from "../../../src/core/problems/volumes.ts";
+import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
+import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { emptyVolumeErrorMessage } from "#core/backups/volume-backups.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Volume } from "#core/model/records.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import { volumeProblems } from "#core/problems/volumes.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 /** Long enough for the replica to be renewed. */

@@ -1,13 +1,13 @@
 // Tests the attempts of backups to show one moment, alone and in groups, on a node and repositories in memory.
 
 import { expect, test } from "vitest";
-import { createSnapshotOfMoment, type MomentRepository } from "../../../src/coordinator/volumes/moment-snapshot.ts";
-import { type HoldMoment, SharedMoments } from "../../../src/coordinator/volumes/shared-moments.ts";
-import { newestForeignSnapshot } from "../../../src/core/backups/foreign-snapshots.ts";
-import type { Snapshot, SnapshotResult } from "../../../src/core/model/volume-backup.ts";
-import type { SnapshotRequest } from "../../../src/core/protocol/backup-calls.ts";
-import type { MomentRequest } from "../../../src/core/protocol/moment-calls.ts";
-import { settleMoment } from "../../../src/core/backups/moments.ts";
+import { createSnapshotOfMoment, type MomentRepository } from "#coordinator/volumes/moment-snapshot.ts";
+import { type HoldMoment, SharedMoments } from "#coordinator/volumes/shared-moments.ts";
+import { newestForeignSnapshot } from "#core/backups/foreign-snapshots.ts";
+import type { Snapshot, SnapshotResult } from "#core/model/volume-backup.ts";
+import type { SnapshotRequest } from "#core/protocol/backup-calls.ts";
+import type { MomentRequest } from "#core/protocol/moment-calls.ts";
+import { settleMoment } from "#core/backups/moments.ts";
 
 /** `attempts` says what goes wrong with each snapshot. */
 type Faults = {

@@ -1,10 +1,10 @@
 // Tests how backups, restores, moves and deletions share the streams of one node.
 
 import { expect, test, vi } from "vitest";
-import { NodeSlots, slotsFor } from "../../../src/coordinator/volumes/node-slots.ts";
-import { createToken } from "../../../src/core/commands/tokens.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { settle } from "../../fakes/fake-clock.ts";
+import { NodeSlots, slotsFor } from "#coordinator/volumes/node-slots.ts";
+import { createToken } from "#core/commands/tokens.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { settle } from "#test/fakes/fake-clock.ts";
 
 const CONFINED = ["a", "b", "c", "d", "e", "f"];
 

@@ -1,18 +1,18 @@
 // Tests that davit names a host's own Docker volume that has the name of one of the cluster's, and leaves it alone.
 
 import { expect, test } from "vitest";
-import { addNode } from "../../../src/core/commands/add-node.ts";
-import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Volume } from "../../../src/core/model/records.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { addNode } from "#core/commands/add-node.ts";
+import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Volume } from "#core/model/records.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { HistoryCluster } from "./history-cluster.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { withExistingData } from "../../../src/api/volumes/existing-data.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { withExistingData } from "#api/volumes/existing-data.ts";
 
 /** Long enough for every node to list its volumes again. */
 const REFRESH_TURN_MS = 20_000;

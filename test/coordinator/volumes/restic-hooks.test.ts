@@ -1,7 +1,7 @@
 // Tests the `before` and `after` commands of a volume backup.
 
 import { expect, test } from "vitest";
-import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
+import type { BackupHooks } from "#core/protocol/backup-calls.ts";
 import { OPTIONS, useFakeRestic } from "./fake-restic.ts";
 
 const { host, restic, place, backUp, hasForgotten } = useFakeRestic();

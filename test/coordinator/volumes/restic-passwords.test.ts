@@ -1,8 +1,8 @@
 // Tests which passwords and recovery keys open a restic repository.
 
 import { expect, test } from "vitest";
-import { recoveryPassword } from "../../../src/auth/recovery-key.ts";
-import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
+import { recoveryPassword } from "#auth/recovery-key.ts";
+import type { BackupTarget } from "#coordinator/volumes/repository-client.ts";
 import { OPTIONS, useFakeRestic } from "./fake-restic.ts";
 
 const { host, restic, place, backUp } = useFakeRestic();

@@ -2,13 +2,13 @@
 
 import { realpathSync } from "node:fs";
 import { expect, test } from "vitest";
-import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
-import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
-import { createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
-import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
-import type { HostCommands } from "../../../src/ports/host-shell.ts";
-import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-folder.ts";
-import { storeRepository } from "../../../workers/agent/volumes/backup/remote-init.ts";
+import type { VolumeOperations } from "#coordinator/agent-client/volume-operations.ts";
+import { createLegacyRestic } from "#coordinator/volumes/legacy/restic-runner.ts";
+import { createRepositoryClient } from "#coordinator/volumes/repository-client.ts";
+import { installRestic, newestCommonFormat } from "#coordinator/volumes/restic-installation.ts";
+import type { HostCommands } from "#ports/host-shell.ts";
+import { checkBackupFolder } from "#workers/agent/volumes/backup/check-folder.ts";
+import { storeRepository } from "#workers/agent/volumes/backup/remote-init.ts";
 import { localHosts } from "./local-hosts.ts";
 import { DATA, OPTIONS, useFakeRestic } from "./fake-restic.ts";
 

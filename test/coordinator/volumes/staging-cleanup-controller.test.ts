@@ -1,15 +1,15 @@
 // Tests that staging volumes which a crash has left on a node are deleted, and that those in use are not.
 
 import { expect, test } from "vitest";
-import { volumeDeletionViews } from "../../../src/api/volumes/volume-views.ts";
-import { StagingCleanupController } from "../../../src/coordinator/volumes/staging-cleanup-controller.ts";
-import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { stagingName } from "../../../src/core/model/staging-volume.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import { volumeDeletionViews } from "#api/volumes/volume-views.ts";
+import { StagingCleanupController } from "#coordinator/volumes/staging-cleanup-controller.ts";
+import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 test("a leftover temporary volume stays listed while its node is down or its deletion fails, and is then deleted with an event", async () => {
   const [shop, clock] = [new Shop(), new FakeClock()];

@@ -3,14 +3,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { createToken } from "../../../src/core/commands/tokens.ts";
-import {
-  backUpVolume,
-  cancelRestore,
-  restoreVolume,
-  verifyBackup,
-} from "../../../src/core/commands/volumes/volume-backups.ts";
-import { pinFrom } from "../../fakes/pins.ts";
+import { createToken } from "#core/commands/tokens.ts";
+import { backUpVolume, cancelRestore, restoreVolume, verifyBackup } from "#core/commands/volumes/volume-backups.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 import { Scenario, type CallOutcome } from "./backup-scenario.ts";
 
 test("after the coordinator is killed, it repeats an interrupted volume backup or restore with the same password, but never a finished one", async () => {

@@ -2,20 +2,20 @@
 // backoff.
 
 import { expect, test } from "vitest";
-import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
-import { VolumeDeletionController } from "../../../src/coordinator/volumes/volume-deletion-controller.ts";
-import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { nextLineage } from "../../../src/core/model/data-history.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { StoredVolume } from "../../../src/core/protocol/volume-store-calls.ts";
-import { deleteVolume } from "../../../src/ssh/volumes/host-volumes.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock, settle } from "../../fakes/fake-clock.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
-import { pinFrom } from "../../fakes/pins.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import { VolumeDeletionController } from "#coordinator/volumes/volume-deletion-controller.ts";
+import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { nextLineage } from "#core/model/data-history.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
+import { deleteVolume } from "#ssh/volumes/host-volumes.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock, settle } from "#test/fakes/fake-clock.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 const MINUTE_MS = 60_000;
 const UNCHANGED = { files: 30, olderFiles: 30, isChanged: false };

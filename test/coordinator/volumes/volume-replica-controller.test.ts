@@ -3,24 +3,24 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { VolumeReplicaClient } from "../../../src/coordinator/volumes/replica-calls.ts";
-import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { promoteVolumeReplica, shouldAutoPromote } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { beginCutover, completeTransfer } from "../../../src/core/commands/volumes/transfer-stages.ts";
-import { moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
-import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { UserToken } from "../../../src/core/model/records.ts";
-import type { VolumeSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
-import type { State, World } from "../../../src/core/model/world.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { serviceOf, stackOf, volumeOf } from "../../fakes/stacks.ts";
-import { agreeableStore } from "../../fakes/volume-store-client.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
+import type { VolumeReplicaClient } from "#coordinator/volumes/replica-calls.ts";
+import { VolumeReplicaController } from "#coordinator/volumes/volume-replica-controller.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { promoteVolumeReplica, shouldAutoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
+import { beginCutover, completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { removeStaleData } from "#core/commands/volumes/volumes.ts";
+import { DavitError, DiskFullError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { UserToken } from "#core/model/records.ts";
+import type { VolumeSpec } from "#core/model/service-spec.ts";
+import type { VolumeReplica } from "#core/model/volume-replica.ts";
+import type { State, World } from "#core/model/world.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import { agreeableStore } from "#test/fakes/volume-store-client.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 /**
  * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.

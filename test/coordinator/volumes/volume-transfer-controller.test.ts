@@ -2,17 +2,17 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { NodeSlots } from "../../../src/coordinator/volumes/node-slots.ts";
-import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
-import { dataOriginOf, hasSameOriginAsLastBackup } from "../../../src/core/backups/kept-backups.ts";
-import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { State, World } from "../../../src/core/model/world.ts";
-import { controllerContext } from "../../fakes/controller-context.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-import { agreeableStore } from "../../fakes/volume-store-client.ts";
-import { Shop } from "../../core/commands/shop-with-data.ts";
-import { listsOf } from "../../fakes/pins.ts";
+import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
+import { VolumeTransferController } from "#coordinator/volumes/volume-transfer-controller.ts";
+import { dataOriginOf, hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
+import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { State, World } from "#core/model/world.ts";
+import { controllerContext } from "#test/fakes/controller-context.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { agreeableStore } from "#test/fakes/volume-store-client.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 
 /**
  * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.

@@ -1,8 +1,8 @@
 // Tests the decision about the number of replicas, with one sample of the load every five seconds.
 
 import { expect, test } from "vitest";
-import { decideReplicas, EMPTY_HISTORY, type ScalingFacts } from "../../../src/core/autoscale/decide.ts";
-import type { LoadSample } from "../../../src/core/autoscale/load.ts";
+import { decideReplicas, EMPTY_HISTORY, type ScalingFacts } from "#core/autoscale/decide.ts";
+import type { LoadSample } from "#core/autoscale/load.ts";
 
 class Scaler {
   facts: ScalingFacts;

@@ -1,9 +1,9 @@
 // Tests the note about the backups that the retention policy leaves alone.
 
 import { expect, test } from "vitest";
-import { backupsToKeep, keptBackupsNote } from "../../../src/core/backups/kept-backups.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Snapshot } from "../../../src/core/model/volume-backup.ts";
+import { backupsToKeep, keptBackupsNote } from "#core/backups/kept-backups.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Snapshot } from "#core/model/volume-backup.ts";
 
 /** Returns the note after a restore, if the repository has these snapshots after the last recorded one. */
 function noteWith(...newer: readonly Snapshot[]): string {

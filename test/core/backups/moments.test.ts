@@ -1,13 +1,13 @@
 // Tests which backups try to show one moment, and which of them share it.
 
 import { expect, test } from "vitest";
-import { planMoment, settleMoment } from "../../../src/core/backups/moments.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { BackupSpec } from "../../../src/core/model/service-spec.ts";
-import type { BackupRun, FutilePauses } from "../../../src/core/model/volume-backup.ts";
-import { volumeByName } from "../../../src/core/model/world.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { planMoment, settleMoment } from "#core/backups/moments.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { asId } from "#core/model/ids.ts";
+import type { BackupSpec } from "#core/model/service-spec.ts";
+import type { BackupRun, FutilePauses } from "#core/model/volume-backup.ts";
+import { volumeByName } from "#core/model/world.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../commands/shop-with-data.ts";
 
 const DAY_MS = 86_400_000;

@@ -1,8 +1,8 @@
 // Tests the rule that keeps a backup for each day of the last week.
 
 import { expect, test } from "vitest";
-import { recentBackups } from "../../../src/core/backups/recent-backups.ts";
-import type { Snapshot } from "../../../src/core/model/volume-backup.ts";
+import { recentBackups } from "#core/backups/recent-backups.ts";
+import type { Snapshot } from "#core/model/volume-backup.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -1,24 +1,24 @@
 // Tests how deployments, limits, sleep and the commands of users treat a service that scales with its load.
 
 import { expect, test } from "vitest";
-import { applyScalingChanges } from "../../../src/core/commands/autoscaling.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { scaleDownIdle, servicesToWake, wakeServices } from "../../../src/core/commands/idle-scaling.ts";
-import { scaleService, updateService } from "../../../src/core/commands/services.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { guarded } from "../../../src/core/confinement/guard.ts";
-import { currentVersion } from "../../../src/core/facts/current-version.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Service } from "../../../src/core/model/records.ts";
-import { desiredReplicas } from "../../../src/core/model/scale.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, emptyState } from "../../../src/core/model/world.ts";
-import { serviceWarnings } from "../../../src/core/problems/services.ts";
-import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
-import { usageView } from "../../../src/core/usage/usage-view.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { type ServiceChanges, serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { template } from "../../fakes/world-model.ts";
+import { applyScalingChanges } from "#core/commands/autoscaling.ts";
+import type { Command } from "#core/commands/command.ts";
+import { scaleDownIdle, servicesToWake, wakeServices } from "#core/commands/idle-scaling.ts";
+import { scaleService, updateService } from "#core/commands/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { guarded } from "#core/confinement/guard.ts";
+import { currentVersion } from "#core/facts/current-version.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Service } from "#core/model/records.ts";
+import { desiredReplicas } from "#core/model/scale.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges, emptyState } from "#core/model/world.ts";
+import { serviceWarnings } from "#core/problems/services.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
+import { usageView } from "#core/usage/usage-view.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template } from "#test/fakes/world-model.ts";
 
 const AUTOSCALE = { min: 1, max: 6, cpuCores: 0.5 };
 const DEMAND = { tasks: 5, signal: "cpu", load: 2.3, target: 0.5, windowMs: 30_000 } as const;

@@ -1,15 +1,15 @@
 // Tests functions during a cluster upgrade: which nodes run them, and when a new runtime replaces their tasks.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { updateService } from "../../../src/core/commands/services.ts";
-import { syncFunctionRuntime } from "../../../src/core/commands/function-runtime.ts";
-import { FUNCTION_IMAGE } from "../../../src/core/model/function.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { updateService } from "#core/commands/services.ts";
+import { syncFunctionRuntime } from "#core/commands/function-runtime.ts";
+import { FUNCTION_IMAGE } from "#core/model/function.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 function cluster(protocolOfSecond = 4) {
   const world = new WorldModel();

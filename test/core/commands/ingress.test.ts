@@ -6,15 +6,15 @@ import {
   putCertificate,
   removeCertificate,
   renewCertificate,
-} from "../../../src/core/commands/certificates.ts";
-import { findIngressConflicts, validateIngress } from "../../../src/core/commands/checks/check-ingress.ts";
-import type { CommandContext } from "../../../src/core/commands/command.ts";
-import { joinDifferences, describeSpecChange } from "../../../src/core/commands/stacks/describe-change.ts";
-import type { IngressSpec } from "../../../src/core/model/ingress.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, emptyState, type MutableState } from "../../../src/core/model/world.ts";
-import { serviceOf } from "../../fakes/stacks.ts";
-import { setMaintenance } from "../../../src/core/commands/maintenance.ts";
+} from "#core/commands/certificates.ts";
+import { findIngressConflicts, validateIngress } from "#core/commands/checks/check-ingress.ts";
+import type { CommandContext } from "#core/commands/command.ts";
+import { joinDifferences, describeSpecChange } from "#core/commands/stacks/describe-change.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { setMaintenance } from "#core/commands/maintenance.ts";
 
 const CONTEXT = { nowMs: 1_800_000_000_000 } as CommandContext;
 

@@ -1,11 +1,11 @@
 // Tests the warnings of a deployment about names that behave differently under Docker Compose.
 
 import { expect, test } from "vitest";
-import { nameWarnings } from "../../../src/core/commands/checks/name-warnings.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { UserToken } from "../../../src/core/model/records.ts";
-import { emptyState } from "../../../src/core/model/world.ts";
-import { load, services, web } from "../../compose/harness.ts";
+import { nameWarnings } from "#core/commands/checks/name-warnings.ts";
+import { asId } from "#core/model/ids.ts";
+import type { UserToken } from "#core/model/records.ts";
+import { emptyState } from "#core/model/world.ts";
+import { load, services, web } from "#test/compose/harness.ts";
 
 test.each([
   [{ image: "redis" }, true],

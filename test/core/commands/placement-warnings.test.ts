@@ -1,12 +1,12 @@
 // Tests the warnings of a deploy whose placement requirements no node meets. Such a deploy is still accepted.
 
 import { describe, expect, test } from "vitest";
-import { placementWarnings } from "../../../src/core/commands/checks/placement-warnings.ts";
-import type { Constraint, PlacementSpec, ResourceAmounts } from "../../../src/core/model/service-spec.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
-import { serviceOf } from "../../fakes/stacks.ts";
-import { deploy, serve } from "../../api/serving.ts";
-import { stackOf } from "../../fakes/stacks.ts";
+import { placementWarnings } from "#core/commands/checks/placement-warnings.ts";
+import type { Constraint, PlacementSpec, ResourceAmounts } from "#core/model/service-spec.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { deploy, serve } from "#test/api/serving.ts";
+import { stackOf } from "#test/fakes/stacks.ts";
 import { placing } from "../place/placing.ts";
 
 function world(): WorldModel {

@@ -1,14 +1,14 @@
 // Tests which settings a program may have, which of them need a grant, and which agents can run it.
 
 import { expect, test } from "vitest";
-import { validateProgram, validateProgramVolumes } from "../../../src/core/commands/checks/check-program.ts";
-import { shouldResolveTag } from "../../../src/core/commands/image-digests.ts";
-import { serviceRule } from "../../../src/core/grants/spec-rules.ts";
-import { StackScope } from "../../../src/core/grants/stack-scope.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { findUnsupportedFeature } from "../../../src/core/protocol/agent-features.ts";
-import { load, problems, services } from "../../compose/harness.ts";
-import { initialState } from "../../fakes/world-model.ts";
+import { validateProgram, validateProgramVolumes } from "#core/commands/checks/check-program.ts";
+import { shouldResolveTag } from "#core/commands/image-digests.ts";
+import { serviceRule } from "#core/grants/spec-rules.ts";
+import { StackScope } from "#core/grants/stack-scope.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
+import { load, problems, services } from "#test/compose/harness.ts";
+import { initialState } from "#test/fakes/world-model.ts";
 
 function loadProgram(keys: object, extension: object = {}, volume: object = {}) {
   const app = { command: ["serve"], ...keys, "x-davit": { program: true, ...extension } };

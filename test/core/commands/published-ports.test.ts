@@ -2,17 +2,17 @@
 // with a clear message if it is in use.
 
 import { describe, expect, test } from "vitest";
-import { assignPublishedPorts } from "../../../src/core/commands/published-ports.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { publishedPortsOf } from "../../../src/core/model/published-port.ts";
-import type { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Listener } from "../../../src/core/model/records.ts";
-import type { PortSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { initialState, WorldModel } from "../../fakes/world-model.ts";
+import { assignPublishedPorts } from "#core/commands/published-ports.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { publishedPortsOf } from "#core/model/published-port.ts";
+import type { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Listener } from "#core/model/records.ts";
+import type { PortSpec } from "#core/model/service-spec.ts";
+import { applyChanges, type MutableState } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { initialState, WorldModel } from "#test/fakes/world-model.ts";
 
 function port(from: number, to = from, more: Partial<PortSpec> = {}): PortSpec {
   return { target: 80, published: { from, to }, protocol: "tcp", mode: "ingress", ...more };

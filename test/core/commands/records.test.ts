@@ -3,21 +3,21 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Command, withAudit } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
-import { parseRegistryHost } from "../../../src/core/commands/registries.ts";
-import { findByNameOrId, resolveTask } from "../../../src/core/commands/resolve.ts";
-import { restartService, rollbackService, scaleService, updateService } from "../../../src/core/commands/services.ts";
-import { createToken, revokeToken } from "../../../src/core/commands/tokens.ts";
-import { removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
-import { deepEqual } from "../../../src/core/model/canonical.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { initialState, WorldModel } from "../../fakes/world-model.ts";
-import { pinFrom } from "../../fakes/pins.ts";
+import { type Command, withAudit } from "#core/commands/command.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { removeNode, updateNode } from "#core/commands/nodes.ts";
+import { parseRegistryHost } from "#core/commands/registries.ts";
+import { findByNameOrId, resolveTask } from "#core/commands/resolve.ts";
+import { restartService, rollbackService, scaleService, updateService } from "#core/commands/services.ts";
+import { createToken, revokeToken } from "#core/commands/tokens.ts";
+import { removeVolume } from "#core/commands/volumes/volumes.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { asId } from "#core/model/ids.ts";
+import { applyChanges, type MutableState } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { initialState, WorldModel } from "#test/fakes/world-model.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>, nowMs = 1_000) {
   const outcome = command(state, commandContext(nowMs));

@@ -2,18 +2,18 @@
 // the other.
 
 import { describe, expect, test } from "vitest";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { repositoryReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
-import { putSecret } from "../../../src/core/commands/secrets.ts";
-import { rollbackService } from "../../../src/core/commands/services.ts";
-import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import type { Volume } from "../../../src/core/model/records.ts";
-import type { StackSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { load, problems } from "../../compose/harness.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import type { Command } from "#core/commands/command.ts";
+import { type DeployResult, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { repositoryReadiness } from "#core/commands/volumes/due-backups.ts";
+import { putSecret } from "#core/commands/secrets.ts";
+import { rollbackService } from "#core/commands/services.ts";
+import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { StackSpec } from "#core/model/service-spec.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { load, problems } from "#test/compose/harness.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 /** A single-node cluster to which tests deploy Compose files. */
 class Cluster {

@@ -2,18 +2,18 @@
 // be misinterpreted there. Invalid strings stored by an earlier release are not sent to nodes.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { findIgnoredSettings } from "../../../src/core/commands/checks/ignored-settings.ts";
-import type { DavitError } from "../../../src/core/model/errors.ts";
-import type { IngressSpec } from "../../../src/core/model/ingress.ts";
-import { bindablePorts } from "../../../src/core/model/published-port.ts";
-import type { ContainerSpec, PortSpec, ServiceSpec, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
-import { buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
-import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { networkOf, serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { initialState } from "../../fakes/world-model.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { findIgnoredSettings } from "#core/commands/checks/ignored-settings.ts";
+import type { DavitError } from "#core/model/errors.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import { bindablePorts } from "#core/model/published-port.ts";
+import type { ContainerSpec, PortSpec, ServiceSpec, TaskTemplate } from "#core/model/service-spec.ts";
+import { applyChanges, type MutableState } from "#core/model/world.ts";
+import { buildIngressSection } from "#core/routes/ingress-routes.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { initialState } from "#test/fakes/world-model.ts";
 
 const ROUTE: IngressSpec = { host: "a.example.com", path: "/", port: 80, tls: "off" };
 const INJECTED = "503 content-type text/html string x\nbackend evil";

@@ -1,12 +1,12 @@
 // Tests redeploying an unchanged stack after its update failed.
 
 import { expect, test } from "vitest";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { applyChanges, type MutableState } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>) {
   const outcome = command(state, commandContext(1_000));

@@ -1,22 +1,22 @@
 // Tests updates and rollbacks of an application that waits for a migration (`service_completed_successfully`).
 
 import { describe, expect, test } from "vitest";
-import { serviceProblem } from "../../../src/api/service-problem.ts";
-import { summarizeService } from "../../../src/api/service-views.ts";
-import type { ServiceView } from "../../../src/contract/services.ts";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import { resumeRollout } from "../../../src/core/commands/rollouts.ts";
-import { resolveService } from "../../../src/core/commands/resolve.ts";
-import { restartService, rollbackService, scaleService } from "../../../src/core/commands/services.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { rollbackStack } from "../../../src/core/commands/stacks/rollback-stack.ts";
-import { stopService } from "../../../src/core/commands/stop-start.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { Dependency, ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { StackModel } from "../../fakes/stack-model.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { JOB, UNTIL_DONE, UPDATE } from "../../fakes/world-model.ts";
+import { serviceProblem } from "#api/service-problem.ts";
+import { summarizeService } from "#api/service-views.ts";
+import type { ServiceView } from "#contract/services.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { resumeRollout } from "#core/commands/rollouts.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { restartService, rollbackService, scaleService } from "#core/commands/services.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { stopService } from "#core/commands/stop-start.ts";
+import { asId } from "#core/model/ids.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { Dependency, ServiceSpec } from "#core/model/service-spec.ts";
+import { StackModel } from "#test/fakes/stack-model.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB, UNTIL_DONE, UPDATE } from "#test/fakes/world-model.ts";
 
 const AS_JOB = { mode: { kind: "replicated-job", completions: 1, concurrency: 1 }, job: JOB } as const;
 const SUCCESS = { state: "complete", exhausted: true, exitCode: 0 } as const;

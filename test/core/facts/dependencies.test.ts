@@ -2,10 +2,10 @@
 // can never be met.
 
 import { describe, expect, test } from "vitest";
-import type { Dependency, ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { progressView } from "../../../src/api/progress.ts";
-import { templateFor } from "../../fakes/sites.ts";
-import { template, UNTIL_DONE, WorldModel } from "../../fakes/world-model.ts";
+import type { Dependency, ServiceMode, TaskTemplate } from "#core/model/service-spec.ts";
+import { progressView } from "#api/progress.ts";
+import { templateFor } from "#test/fakes/sites.ts";
+import { template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 import { nodeId, nodes, waitReasons } from "../place/placing.ts";
 
 const two = { kind: "replicated", replicas: 2 } as const;

@@ -1,15 +1,15 @@
 // Tests which replicas keep their host name, and which name that is.
 
 import { expect, test } from "vitest";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import { removeService, restartService } from "../../../src/core/commands/services.ts";
-import { hostnameFor } from "../../../src/core/facts/hostnames.ts";
-import type { Mount } from "../../../src/core/model/mounts.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { ContainerSpec, ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { StackModel } from "../../fakes/stack-model.ts";
-import { serviceOf } from "../../fakes/stacks.ts";
-import { JOB, UPDATE } from "../../fakes/world-model.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { removeService, restartService } from "#core/commands/services.ts";
+import { hostnameFor } from "#core/facts/hostnames.ts";
+import type { Mount } from "#core/model/mounts.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { ContainerSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import { StackModel } from "#test/fakes/stack-model.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { JOB, UPDATE } from "#test/fakes/world-model.ts";
 
 const bind = (source: string): Mount => ({ kind: "bind", source, target: source, readOnly: false });
 const DATA = { mounts: [bind("/srv/db")] };

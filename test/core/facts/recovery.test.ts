@@ -1,15 +1,15 @@
 // Tests a service whose rollout was paused by one failure, and whose task is healthy again.
 
 import { describe, expect, test } from "vitest";
-import { serviceProblem } from "../../../src/api/service-problem.ts";
-import { summarizeService } from "../../../src/api/service-views.ts";
-import { resolveService } from "../../../src/core/commands/resolve.ts";
-import { resumeRollout } from "../../../src/core/commands/rollouts.ts";
-import { restartService } from "../../../src/core/commands/services.ts";
-import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
-import { StackModel } from "../../fakes/stack-model.ts";
-import { serviceOf } from "../../fakes/stacks.ts";
-import { UPDATE } from "../../fakes/world-model.ts";
+import { serviceProblem } from "#api/service-problem.ts";
+import { summarizeService } from "#api/service-views.ts";
+import { resolveService } from "#core/commands/resolve.ts";
+import { resumeRollout } from "#core/commands/rollouts.ts";
+import { restartService } from "#core/commands/services.ts";
+import { startService, stopService } from "#core/commands/stop-start.ts";
+import { StackModel } from "#test/fakes/stack-model.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { UPDATE } from "#test/fakes/world-model.ts";
 
 const WEB = { ref: "shop_web" };
 

@@ -8,11 +8,11 @@ import {
   switchSpares,
   recordIssuedCertificate,
   recordChallenge,
-} from "../../../src/core/ingress/certificate-changes.ts";
-import { planCertificates, renewalAt, retryDelayMs } from "../../../src/core/ingress/plan-certificates.ts";
-import type { Certificate } from "../../../src/core/model/certificate.ts";
-import type { IngressSpec } from "../../../src/core/model/ingress.ts";
-import { applyChanges, emptyState, type MutableState } from "../../../src/core/model/world.ts";
+} from "#core/ingress/certificate-changes.ts";
+import { planCertificates, renewalAt, retryDelayMs } from "#core/ingress/plan-certificates.ts";
+import type { Certificate } from "#core/model/certificate.ts";
+import type { IngressSpec } from "#core/model/ingress.ts";
+import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
 
 const DAY = 86_400_000;
 const failure = (text: string) => ({ full: text, brief: text });

@@ -2,18 +2,12 @@
 // of the lease takes effect.
 
 import { describe, expect, test } from "vitest";
-import { withLease } from "../../../src/core/facts/sites.ts";
-import {
-  heartbeatReceived,
-  type LeaseHolder,
-  startLeases,
-  steadyContactMsOf,
-  tickLeases,
-} from "../../../src/core/lease/leases.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { scaledTimeoutMs } from "../../../src/core/model/lease.ts";
-import type { EdgeSettings } from "../../../src/core/model/records.ts";
-import type { Presence } from "../../../src/core/model/world.ts";
+import { withLease } from "#core/facts/sites.ts";
+import { heartbeatReceived, type LeaseHolder, startLeases, steadyContactMsOf, tickLeases } from "#core/lease/leases.ts";
+import { asId } from "#core/model/ids.ts";
+import { scaledTimeoutMs } from "#core/model/lease.ts";
+import type { EdgeSettings } from "#core/model/records.ts";
+import type { Presence } from "#core/model/world.ts";
 
 const SHOP: EdgeSettings = { site: "shop", meshKey: "key" };
 const MAIN_NODE: LeaseHolder = { id: asId("n1") };

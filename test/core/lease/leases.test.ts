@@ -9,10 +9,10 @@ import {
   unresponsiveMsOf,
   startLeases,
   tickLeases,
-} from "../../../src/core/lease/leases.ts";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "../../../src/core/model/lease.ts";
-import type { Presence } from "../../../src/core/model/world.ts";
+} from "#core/lease/leases.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "#core/model/lease.ts";
+import type { Presence } from "#core/model/world.ts";
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((name) => asId<"node">(name)) as [NodeId, NodeId, NodeId];
 const all = [n1, n2, n3];

@@ -2,8 +2,8 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { toLogTime } from "../../../src/core/logs/line-filter.ts";
-import { mergeLogs } from "../../../src/core/logs/merge-lines.ts";
+import { toLogTime } from "#core/logs/line-filter.ts";
+import { mergeLogs } from "#core/logs/merge-lines.ts";
 
 const limit = fc.option(fc.nat(12), { nil: undefined });
 

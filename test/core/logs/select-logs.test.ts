@@ -1,8 +1,8 @@
 // Tests which tasks' logs a request without filters reads.
 
 import { expect, test } from "vitest";
-import { recentTaskLogs } from "../../../src/core/logs/select-logs.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { recentTaskLogs } from "#core/logs/select-logs.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 test("after an automatic rollback, the logs include the task that failed, until the next deployment", () => {
   const world = new WorldModel();

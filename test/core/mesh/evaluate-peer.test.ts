@@ -1,7 +1,7 @@
 // Tests how the connection between two nodes is rated from measurements. Each problem comes with a hint.
 
 import { expect, test } from "vitest";
-import { evaluatePeer, type PeerMeasurement } from "../../../src/core/mesh/evaluate-peer.ts";
+import { evaluatePeer, type PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 
 const good: PeerMeasurement = {
   nodeId: "n2",

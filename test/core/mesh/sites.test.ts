@@ -1,11 +1,11 @@
 // Tests what the coordinator decides about the mesh between sites: the relay, and who is at fault for a broken link.
 
 import { expect, test } from "vitest";
-import { findMeshFaults } from "../../../src/core/mesh/mesh-faults.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { NodeStatus } from "../../../src/core/model/records.ts";
-import { buildMeshSection } from "../../../src/core/routes/cluster-routes.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { findMeshFaults } from "#core/mesh/mesh-faults.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { NodeStatus } from "#core/model/records.ts";
+import { buildMeshSection } from "#core/routes/cluster-routes.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 function cluster() {
   const model = new WorldModel();

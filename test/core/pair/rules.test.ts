@@ -1,10 +1,10 @@
 // Tests the pure rules of a pair: whose data wins, where the vote lies, and how a witness gives it.
 
 import { describe, expect, test } from "vitest";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import { acceptsData, type DatabaseHead, type PairRecord, stepDownReason } from "../../../src/core/pair/pair-record.ts";
-import { VoteStore } from "../../../src/core/pair/vote-store.ts";
-import { nextVoteStep, type NodeReachability } from "../../../src/core/pair/witness-choice.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import { acceptsData, type DatabaseHead, type PairRecord, stepDownReason } from "#core/pair/pair-record.ts";
+import { VoteStore } from "#core/pair/vote-store.ts";
+import { nextVoteStep, type NodeReachability } from "#core/pair/witness-choice.ts";
 
 const node = (name: string): NodeId => asId(name);
 const ROW: PairRecord = { id: "pair", term: 5, primary: node("a"), standby: node("b"), votes: [] };

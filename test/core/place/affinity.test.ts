@@ -2,8 +2,8 @@
 // (x-davit.with).
 
 import { describe, expect, test } from "vitest";
-import { planRebalance } from "../../../src/core/place/rebalance.ts";
-import { template } from "../../fakes/world-model.ts";
+import { planRebalance } from "#core/place/rebalance.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placeOf, placesOf, placing, replicated, waitReasons } from "./placing.ts";
 
 const near = (service: string, required: boolean) => ({ affinity: [{ service, required }] });

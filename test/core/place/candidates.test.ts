@@ -3,13 +3,13 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
-import { ClusterUsage } from "../../../src/core/place/cluster-usage.ts";
-import { explainPlacement, place } from "../../../src/core/place/place.ts";
-import { placementRequest } from "../../../src/core/place/placement-request.ts";
-import type { Task } from "../../../src/core/model/records.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import { versionKey } from "#core/model/world.ts";
+import { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { explainPlacement, place } from "#core/place/place.ts";
+import { placementRequest } from "#core/place/placement-request.ts";
+import type { Task } from "#core/model/records.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const move = fc.record({
   service: fc.constantFrom("a", "b", "c"),

@@ -3,10 +3,10 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { Task } from "../../../src/core/model/records.ts";
-import { ClusterUsage } from "../../../src/core/place/cluster-usage.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { Task } from "#core/model/records.ts";
+import { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const NODE_IDS = ["n1", "n2"].map((name) => asId<"node">(name));
 const SERVICE_IDS = ["a", "b"].map((name) => asId<"service">(name));

@@ -2,15 +2,15 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { CONSTRAINT_OPERATORS } from "../../../src/core/model/service-spec.ts";
+import { CONSTRAINT_OPERATORS } from "#core/model/service-spec.ts";
 import {
   describeUnmetConstraint,
   matcherOf,
   meetsConstraint,
   parseConstraint,
   renderConstraint,
-} from "../../../src/core/facts/constraint.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+} from "#core/facts/constraint.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 function isMet(text: string, labels: Record<string, string> = {}): boolean {
   const world = new WorldModel();

@@ -2,10 +2,10 @@
 // same one. Each test ends by checking that planning again changes nothing.
 
 import { afterEach, describe, expect, test } from "vitest";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { Node, Task } from "../../../src/core/model/records.ts";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { Node, Task } from "#core/model/records.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 let world: WorldModel;
 afterEach(() => expect(world.plan(), "planning again changes nothing").toEqual([]));

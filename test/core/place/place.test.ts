@@ -1,14 +1,14 @@
 // Tests which node a task is placed on, and the reason that is reported when no node is eligible.
 
 import { describe, expect, test } from "vitest";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { PortSpec, Probe, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { ClusterUsage } from "../../../src/core/place/cluster-usage.ts";
-import { templateKeyOf } from "../../../src/core/place/node-usage.ts";
-import { explainPlacement, place, type Placement } from "../../../src/core/place/place.ts";
-import type { PlacementRequest } from "../../../src/core/place/placement-request.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
-import { listsOf } from "../../fakes/pins.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { PortSpec, Probe, TaskTemplate } from "#core/model/service-spec.ts";
+import { ClusterUsage } from "#core/place/cluster-usage.ts";
+import { templateKeyOf } from "#core/place/node-usage.ts";
+import { explainPlacement, place, type Placement } from "#core/place/place.ts";
+import type { PlacementRequest } from "#core/place/placement-request.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 
 const WEB = asId<"service">("web");
 

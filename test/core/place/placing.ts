@@ -2,9 +2,9 @@
 // tasks run.
 
 import { expect } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { PlacementSpec, ResourceAmounts, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { PlacementSpec, ResourceAmounts, TaskTemplate } from "#core/model/service-spec.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 /** Returns a task template with the given placement rules, reservations and image. */
 export function placing(

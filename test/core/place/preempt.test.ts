@@ -3,7 +3,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated, waitReasons } from "./placing.ts";
 
 const urgent = { priority: 500, preempt: true } as const;

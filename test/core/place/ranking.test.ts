@@ -1,8 +1,8 @@
 // Tests the ranking of eligible nodes: spread preferences level by level, placement strategies, and earlier failures.
 
 import { describe, expect, test } from "vitest";
-import { planRebalance } from "../../../src/core/place/rebalance.ts";
-import { template, type WorldModel } from "../../fakes/world-model.ts";
+import { planRebalance } from "#core/place/rebalance.ts";
+import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "./placing.ts";
 
 describe("spread preferences over several levels", () => {

@@ -2,8 +2,8 @@
 // applied routes without it.
 
 import { describe, expect, test } from "vitest";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import { WorldModel, template } from "../../fakes/world-model.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import { WorldModel, template } from "#test/fakes/world-model.ts";
 
 /** Returns a cluster of two nodes, and a function that makes nodes acknowledge a new routes generation. */
 function twoNodeCluster(): {

@@ -2,11 +2,11 @@
 // stopped. Each test ends by checking that planning again changes nothing.
 
 import { afterEach, describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Task } from "../../../src/core/model/records.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
-import { safeReplacementDelayMs } from "../../../src/core/facts/tasks.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Task } from "#core/model/records.ts";
+import { versionKey } from "#core/model/world.ts";
+import { safeReplacementDelayMs } from "#core/facts/tasks.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 const bounded = template({ onLeaseLost: "stop", leaseMs: 30_000 });

@@ -2,9 +2,9 @@
 // by checking that planning again changes nothing, and most also check that no clock change remains to be recorded.
 
 import { describe, expect, test } from "vitest";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { clockJumpChanges } from "../../../src/core/plan/clock-jumps.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { clockJumpChanges } from "#core/plan/clock-jumps.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const HOUR_MS = 3_600_000;
 const one = { kind: "replicated", replicas: 1 } as const;

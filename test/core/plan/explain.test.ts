@@ -1,8 +1,8 @@
 // Tests what `davit service explain` reports about each node, for running, waiting, global and co-located services.
 
 import { describe, expect, test } from "vitest";
-import { explainService, type ServiceExplanation } from "../../../src/core/plan/explain.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import { explainService, type ServiceExplanation } from "#core/plan/explain.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 import { nodeId, nodes, placing, replicated } from "../place/placing.ts";
 
 function explained(world: WorldModel, name: string): ServiceExplanation {

@@ -1,10 +1,10 @@
 // Tests that one service cannot keep the planner from planning the others.
 
 import { expect, test } from "vitest";
-import { idSourceFrom } from "../../../src/core/model/ids.ts";
-import type { PlacementSpec } from "../../../src/core/model/service-spec.ts";
-import { plan, type PlanScope } from "../../../src/core/plan/plan.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { idSourceFrom } from "#core/model/ids.ts";
+import type { PlacementSpec } from "#core/model/service-spec.ts";
+import { plan, type PlanScope } from "#core/plan/plan.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const ONE = { kind: "replicated", replicas: 1 } as const;
 

@@ -2,11 +2,11 @@
 // changed: review it, then run `npx bun --bun run vitest run -u test/core/plan/golden.test.ts`.
 
 import { expect, test } from "vitest";
-import { rebalance } from "../../../src/core/commands/rebalance.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { rebalance } from "#core/commands/rebalance.ts";
+import { asId } from "#core/model/ids.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 /** Three nodes that run the shop stack: web, the global service api, and store with its volume. */
 class Scenario {

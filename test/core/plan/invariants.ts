@@ -2,32 +2,26 @@
 // each step.
 
 import { expect } from "vitest";
-import { isLost } from "../../../src/core/facts/nodes.ts";
-import { findConflictingBinding } from "../../../src/core/facts/ports.ts";
-import {
-  hasFailed,
-  hasTerminated,
-  isHealthy,
-  isOnLostNode,
-  hasReleasedResources,
-} from "../../../src/core/facts/tasks.ts";
-import type { NodeId, TaskId } from "../../../src/core/model/ids.ts";
-import type { Service, Task } from "../../../src/core/model/records.ts";
-import { isNodeLocalVolume, type ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
-import { meetsConstraint } from "../../../src/core/facts/constraint.ts";
-import { DEREGISTRATION_TIMEOUT_MS } from "../../../src/core/plan/plan-builder.ts";
-import type { Step } from "../../../src/core/plan/step.ts";
-import { describeStep } from "../../../src/core/plan/describe-step.ts";
+import { isLost } from "#core/facts/nodes.ts";
+import { findConflictingBinding } from "#core/facts/ports.ts";
+import { hasFailed, hasTerminated, isHealthy, isOnLostNode, hasReleasedResources } from "#core/facts/tasks.ts";
+import type { NodeId, TaskId } from "#core/model/ids.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import { isNodeLocalVolume, type ServiceSpec } from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { versionKey } from "#core/model/world.ts";
+import { meetsConstraint } from "#core/facts/constraint.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/plan-builder.ts";
+import type { Step } from "#core/plan/step.ts";
+import { describeStep } from "#core/plan/describe-step.ts";
 import {
   areAllOldTasksBroken,
   awaitsStartOrder,
   predecessorOnSameNode,
   reservedCpus,
-} from "../../fakes/preparation.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
-import { listsOf } from "../../fakes/pins.ts";
+} from "#test/fakes/preparation.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 
 /** Fails with a message unless the condition holds. The message is only built on failure. */
 export function assertThat(holds: boolean, sentence: () => string): void {

@@ -2,9 +2,9 @@
 // may shut down.
 
 import { describe, expect, test } from "vitest";
-import { shutdownTasksOf } from "../../../src/core/plan/moves.ts";
-import { isHealthy } from "../../../src/core/facts/tasks.ts";
-import { template, type WorldModel } from "../../fakes/world-model.ts";
+import { shutdownTasksOf } from "#core/plan/moves.ts";
+import { isHealthy } from "#core/facts/tasks.ts";
+import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
 
 /** Returns the names of the tasks that a host waits for (`moving`) and of those that stop with it (`staying`). */

@@ -1,9 +1,9 @@
 // Tests what happens to the tasks of edge nodes that are cut off for longer than their lease, and when they return.
 
 import { describe, expect, test } from "vitest";
-import { progressView } from "../../../src/api/progress.ts";
-import { templateFor, withSites } from "../../fakes/sites.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import { progressView } from "#api/progress.ts";
+import { templateFor, withSites } from "#test/fakes/sites.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 
 const IN_SHOP = "node.site == shop";
 const TWO = { kind: "replicated", replicas: 2 } as const;

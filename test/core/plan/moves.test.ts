@@ -3,13 +3,13 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { RebalanceView } from "../../../src/contract/tasks.ts";
-import { rebalance } from "../../../src/core/commands/rebalance.ts";
-import { progressView } from "../../../src/api/progress.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { isHealthy } from "../../../src/core/facts/tasks.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { template, UNTIL_DONE, type WorldModel } from "../../fakes/world-model.ts";
+import type { RebalanceView } from "#contract/tasks.ts";
+import { rebalance } from "#core/commands/rebalance.ts";
+import { progressView } from "#api/progress.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { isHealthy } from "#core/facts/tasks.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { template, UNTIL_DONE, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
 
 function rebalanced(world: WorldModel): Pick<RebalanceView, "moves" | "stays"> {

@@ -2,8 +2,8 @@
 // checking that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import { template, UNTIL_DONE, WorldModel } from "../../fakes/world-model.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import { template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 
 const three = { kind: "replicated", replicas: 3 } as const;
 const [N1, N2, N3] = [asId<"node">("n1"), asId<"node">("n2"), asId<"node">("n3")];

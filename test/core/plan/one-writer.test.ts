@@ -2,21 +2,21 @@
 // whose data was given up, and the checks of a deployment.
 
 import { describe, expect, test } from "vitest";
-import { progressView } from "../../../src/api/progress.ts";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import type { ProgressView } from "../../../src/contract/system.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { shouldAutoPromote } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import { LEASE_MS } from "../../../src/core/model/lease.ts";
-import type { NodeStatus, Task } from "../../../src/core/model/records.ts";
-import type { ContainerSpec, ServiceSpec, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { progressView } from "#api/progress.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { ProgressView } from "#contract/system.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { shouldAutoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import { LEASE_MS } from "#core/model/lease.ts";
+import type { NodeStatus, Task } from "#core/model/records.ts";
+import type { ContainerSpec, ServiceSpec, TaskTemplate } from "#core/model/service-spec.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const LEASED = { onLeaseLost: "stop", leaseMs: 30_000 } as const;
 const EDGE_ONLY = [{ attribute: "node.edge", operator: "==", value: "true" }] as const;

@@ -2,7 +2,7 @@
 // changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 function threeNodes(): WorldModel {
   const world = new WorldModel();

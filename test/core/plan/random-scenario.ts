@@ -3,13 +3,13 @@
 
 import fc from "fast-check";
 import { expect } from "vitest";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { PlacementSpec, ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import type { UpdatePolicy, UpdateStrategy } from "../../../src/core/model/update-policy.ts";
-import { rebalance } from "../../../src/core/commands/rebalance.ts";
-import { applyChanges } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { PlacementSpec, ServiceMode, TaskTemplate } from "#core/model/service-spec.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import { rebalance } from "#core/commands/rebalance.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { Invariants } from "./invariants.ts";
 import { TrialInvariants } from "./trial-invariants.ts";
 

@@ -4,10 +4,10 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { isHealthy } from "../../../src/core/facts/tasks.ts";
-import type { Service, Task } from "../../../src/core/model/records.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import { isHealthy } from "#core/facts/tasks.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import { versionKey } from "#core/model/world.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 import { assertThat } from "./invariants.ts";
 import { anyEvent, RandomScenario, type ScenarioEvent } from "./random-scenario.ts";
 

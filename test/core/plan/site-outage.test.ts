@@ -2,12 +2,12 @@
 // rest of the cluster keeps changing.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { applyChanges, versionKey } from "../../../src/core/model/world.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { templateFor, withSites } from "../../fakes/sites.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { UNTIL_DONE } from "../../fakes/world-model.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { applyChanges, versionKey } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { templateFor, withSites } from "#test/fakes/sites.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { UNTIL_DONE } from "#test/fakes/world-model.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -4,15 +4,15 @@
 // rollback starts no task while the old set is complete.
 
 import { expect } from "vitest";
-import { isLost } from "../../../src/core/facts/nodes.ts";
-import { isCompleted, isHealthy } from "../../../src/core/facts/tasks.ts";
-import type { Service, Task } from "../../../src/core/model/records.ts";
-import type { Rollout } from "../../../src/core/model/rollout.ts";
-import type { UpdateStrategy } from "../../../src/core/model/update-policy.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
-import type { Step } from "../../../src/core/plan/step.ts";
-import { describeStep } from "../../../src/core/plan/describe-step.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import { isLost } from "#core/facts/nodes.ts";
+import { isCompleted, isHealthy } from "#core/facts/tasks.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import type { UpdateStrategy } from "#core/model/update-policy.ts";
+import { versionKey } from "#core/model/world.ts";
+import type { Step } from "#core/plan/step.ts";
+import { describeStep } from "#core/plan/describe-step.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 
 export class TrialInvariants {
   readonly #model: WorldModel;

@@ -1,9 +1,9 @@
 // Tests which new tasks count as workers, and so do not wait for the ports that their image exposes.
 
 import { expect, test } from "vitest";
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import type { ContainerSpec, Dependency, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import { template, WorldModel } from "../../fakes/world-model.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { ContainerSpec, Dependency, TaskTemplate } from "#core/model/service-spec.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const ONE = { kind: "replicated", replicas: 1 } as const;
 const WORKER = { command: ["celery", "worker"] };

@@ -3,9 +3,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Routes } from "../../../src/core/model/routes.ts";
-import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
-import type { RoutesFrame } from "../../../src/core/protocol/frames.ts";
+import type { Routes } from "#core/model/routes.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import type { RoutesFrame } from "#core/protocol/frames.ts";
 
 type Section = Routes["sections"][string];
 

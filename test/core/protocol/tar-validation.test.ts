@@ -5,8 +5,8 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { type ArchiveContents, validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
-import { tarOf } from "../../tar-archive.ts";
+import { type ArchiveContents, validateTarStream } from "#core/protocol/tar-validation.ts";
+import { tarOf } from "#test/tar-archive.ts";
 
 async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
   let at = 0;

@@ -2,22 +2,22 @@
 // the planner must reach a steady state.
 
 import { describe, expect, test } from "vitest";
-import { mergeStatus } from "../../../src/core/assignments/merge-status.ts";
-import { addNode } from "../../../src/core/commands/add-node.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { updateNode } from "../../../src/core/commands/nodes.ts";
-import { removeService } from "../../../src/core/commands/services.ts";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { previewExpiries, removeExpiredPreview, withLifetime } from "../../../src/core/commands/stacks/previews.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
-import { adoptRunningTasks } from "../../../src/core/restore/adopt.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { template, type WorldModel } from "../../fakes/world-model.ts";
-import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
+import { mergeStatus } from "#core/assignments/merge-status.ts";
+import { addNode } from "#core/commands/add-node.ts";
+import type { Command } from "#core/commands/command.ts";
+import { updateNode } from "#core/commands/nodes.ts";
+import { removeService } from "#core/commands/services.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { previewExpiries, removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
+import { asId } from "#core/model/ids.ts";
+import { applyChanges, copyState, type State } from "#core/model/world.ts";
+import { adoptRunningTasks } from "#core/restore/adopt.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template, type WorldModel } from "#test/fakes/world-model.ts";
+import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import { clusterOf, reportsOf, restored, runningIds, startedWith } from "./restored-world.ts";
-import { listsOf, pinFrom } from "../../fakes/pins.ts";
+import { listsOf, pinFrom } from "#test/fakes/pins.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);

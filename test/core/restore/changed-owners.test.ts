@@ -1,20 +1,20 @@
 // Tests who gets a network, volume, secret, port or route that was created or changed its owner after the backup.
 
 import { describe, expect, test } from "vitest";
-import { RoutesBuilder } from "../../../src/coordinator/documents/routes-documents.ts";
-import { createNetwork } from "../../../src/core/commands/networks.ts";
-import { putSecret } from "../../../src/core/commands/secrets.ts";
-import { rollbackService } from "../../../src/core/commands/services.ts";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { confine } from "../../../src/core/confinement/confine.ts";
-import { StackScope } from "../../../src/core/grants/stack-scope.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import type { RoutesSection } from "../../../src/core/model/routes.ts";
-import type { NetworkSpec, PortSpec, StackSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { createHasher } from "../../../src/system/hasher.ts";
-import { networkOf, serviceOf, stackOf, volumeOf } from "../../fakes/stacks.ts";
-import { template, type WorldModel } from "../../fakes/world-model.ts";
+import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
+import { createNetwork } from "#core/commands/networks.ts";
+import { putSecret } from "#core/commands/secrets.ts";
+import { rollbackService } from "#core/commands/services.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { confine } from "#core/confinement/confine.ts";
+import { StackScope } from "#core/grants/stack-scope.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import type { RoutesSection } from "#core/model/routes.ts";
+import type { NetworkSpec, PortSpec, StackSpec } from "#core/model/service-spec.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { createHasher } from "#system/hasher.ts";
+import { networkOf, serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { apply, clusterOf as modelOf, lacking, reportsOf, restore, runningIds } from "./restored-world.ts";
 
 const TOKEN = { token: "ci", pattern: "shop" };

@@ -1,18 +1,18 @@
 // Tests that a restore of the coordinator gives a confined token neither another stack's data nor a way onto a host.
 
 import { expect, test } from "vitest";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { checkTaskAccess, checkVolumeAccess, confine } from "../../../src/core/confinement/confine.ts";
-import { volumeBlockReason } from "../../../src/core/facts/blocked-volumes.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
-import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { checkTaskAccess, checkVolumeAccess, confine } from "#core/confinement/confine.ts";
+import { volumeBlockReason } from "#core/facts/blocked-volumes.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
+import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf, volumeOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 import { apply, clusterOf as modelOf, lacking, restore } from "./restored-world.ts";
-import { listsOf } from "../../fakes/pins.ts";
+import { listsOf } from "#test/fakes/pins.ts";
 
 function withStack(service: ServiceSpec, isConfined = true): WorldModel {
   const world = modelOf(2);

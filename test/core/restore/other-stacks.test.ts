@@ -1,19 +1,19 @@
 // Tests that a restore of the coordinator gives no stack the networks, routes, ports or DNS names of another.
 
 import { expect, test } from "vitest";
-import { RoutesBuilder } from "../../../src/coordinator/documents/routes-documents.ts";
-import { dismissRestoreWarnings } from "../../../src/core/commands/restore.ts";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { confine } from "../../../src/core/confinement/confine.ts";
-import { specOf } from "../../../src/core/facts/current-version.ts";
-import { itemsMissingAfterRestore } from "../../../src/core/facts/missing-items.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import type { NetworkSpec, ServiceSpec, StackSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { Zone } from "../../../workers/agent/network/dns/zone.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { networkOf, serviceOf, stackOf, volumeOf } from "../../fakes/stacks.ts";
-import type { WorldModel } from "../../fakes/world-model.ts";
+import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
+import { dismissRestoreWarnings } from "#core/commands/restore.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { confine } from "#core/confinement/confine.ts";
+import { specOf } from "#core/facts/current-version.ts";
+import { itemsMissingAfterRestore } from "#core/facts/missing-items.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { Zone } from "#workers/agent/network/dns/zone.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { networkOf, serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import type { WorldModel } from "#test/fakes/world-model.ts";
 import { apply, clusterOf as modelOf, publishing, restore, runningIds } from "./restored-world.ts";
 
 function withConfinedShop() {

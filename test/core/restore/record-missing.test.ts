@@ -1,20 +1,20 @@
 // Tests what a restored coordinator reports as missing, and that no deployment brings back an older image or secret.
 
 import { describe, expect, test } from "vitest";
-import type { IncomingSecret } from "../../../src/core/commands/checks/check-secrets.ts";
-import { addImage, imageReferencesToKeep, removeImage } from "../../../src/core/commands/images.ts";
-import { dismissRestoreWarnings, recordReplacedCoordinator } from "../../../src/core/commands/restore.ts";
-import { putSecret } from "../../../src/core/commands/secrets.ts";
-import { removeService, rollbackService, updateService } from "../../../src/core/commands/services.ts";
-import { deployPartOfStack, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { confine } from "../../../src/core/confinement/confine.ts";
-import { missingImageGrants } from "../../../src/core/grants/missing-grants.ts";
-import { StackScope } from "../../../src/core/grants/stack-scope.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
-import { networkOf, serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { JOB, template, UNTIL_DONE, type WorldModel } from "../../fakes/world-model.ts";
+import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
+import { addImage, imageReferencesToKeep, removeImage } from "#core/commands/images.ts";
+import { dismissRestoreWarnings, recordReplacedCoordinator } from "#core/commands/restore.ts";
+import { putSecret } from "#core/commands/secrets.ts";
+import { removeService, rollbackService, updateService } from "#core/commands/services.ts";
+import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { confine } from "#core/confinement/confine.ts";
+import { missingImageGrants } from "#core/grants/missing-grants.ts";
+import { StackScope } from "#core/grants/stack-scope.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges, copyState, type State } from "#core/model/world.ts";
+import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB, template, UNTIL_DONE, type WorldModel } from "#test/fakes/world-model.ts";
 import {
   apply,
   clusterOf as modelOf,

@@ -1,26 +1,26 @@
 // Builds the reports of a modelled cluster's nodes, and a second cluster whose coordinator starts from a backup.
 
-import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { imageReferencesToKeep } from "../../../src/core/commands/images.ts";
-import { clusterOf as clusterRecordOf } from "../../../src/core/facts/nodes.ts";
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import { pushOf } from "../../../src/core/model/image.ts";
-import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
-import type { RoutesSection } from "../../../src/core/model/routes.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import { restoreProblems } from "../../../src/core/problems/restore.ts";
-import { adoptRunningTasks, type Adoption } from "../../../src/core/restore/adopt.ts";
-import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
-import { recordUnadoptedItems } from "../../../src/core/restore/record-missing.ts";
-import { buildMissingServiceSections } from "../../../src/core/routes/missing-service-routes.ts";
-import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
-import { buildDashboardSection, buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
-import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
-import { sharesOfSite } from "../../../src/core/routes/site-routes.ts";
-import { commandContext } from "../../fakes/command-context.ts";
-import { WorldModel } from "../../fakes/world-model.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { Command } from "#core/commands/command.ts";
+import { imageReferencesToKeep } from "#core/commands/images.ts";
+import { clusterOf as clusterRecordOf } from "#core/facts/nodes.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import { pushOf } from "#core/model/image.ts";
+import type { NodeStateReport } from "#core/model/node-state-report.ts";
+import type { RoutesSection } from "#core/model/routes.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "#core/model/world.ts";
+import { restoreProblems } from "#core/problems/restore.ts";
+import { adoptRunningTasks, type Adoption } from "#core/restore/adopt.ts";
+import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
+import { recordUnadoptedItems } from "#core/restore/record-missing.ts";
+import { buildMissingServiceSections } from "#core/routes/missing-service-routes.ts";
+import { buildMeshSection, buildNetworkSection } from "#core/routes/cluster-routes.ts";
+import { buildDashboardSection, buildIngressSection } from "#core/routes/ingress-routes.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
+import { sharesOfSite } from "#core/routes/site-routes.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { WorldModel } from "#test/fakes/world-model.ts";
 
 export function clusterOf(nodes: number): WorldModel {
   const world = new WorldModel();

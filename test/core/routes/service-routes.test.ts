@@ -2,11 +2,11 @@
 // the section's other fields.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Task } from "../../../src/core/model/records.ts";
-import type { ServiceRoutes } from "../../../src/core/model/routes.ts";
-import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
-import { JOB, template, WorldModel } from "../../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Task } from "#core/model/records.ts";
+import type { ServiceRoutes } from "#core/model/routes.ts";
+import { buildServiceSection } from "#core/routes/service-routes.ts";
+import { JOB, template, WorldModel } from "#test/fakes/world-model.ts";
 
 const web = asId<"service">("web");
 

@@ -3,14 +3,8 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { UsageView } from "../../../src/contract/usage.ts";
-import {
-  emptyHistory,
-  historyView,
-  MAX_SERIES,
-  recordUsage,
-  CLUSTER_SERIES_KEY,
-} from "../../../src/core/usage/history.ts";
+import type { UsageView } from "#contract/usage.ts";
+import { emptyHistory, historyView, MAX_SERIES, recordUsage, CLUSTER_SERIES_KEY } from "#core/usage/history.ts";
 
 const START = 30_000_000;
 const always = (): boolean => true;

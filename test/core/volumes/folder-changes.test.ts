@@ -1,8 +1,8 @@
 // Tests when a deployment may replace a volume's files with those of a local folder.
 
 import { expect, test } from "vitest";
-import { hashBytes } from "../../../src/cli/compose-disk.ts";
-import { compareFolder, digestOfFiles, DIRECTORY, fileContent } from "../../../src/core/volumes/folder-changes.ts";
+import { hashBytes } from "#cli/compose-disk.ts";
+import { compareFolder, digestOfFiles, DIRECTORY, fileContent } from "#core/volumes/folder-changes.ts";
 
 /** The text "/" stands for a directory. */
 function listed(files: Readonly<Record<string, string>>) {

@@ -1,6 +1,6 @@
 // Decides from a seed which faults a chaos run causes, where, and for how long. Has no side effects.
 
-import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
+import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 
 /** A host by its present role, so that a seed means the same after each takeover. */
 export type Role = "primary" | "standby" | "witness" | "database" | "one writer" | "any host";

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { classicFiles, tarOf } from "../../images/archives.ts";
+import { classicFiles, tarOf } from "#test/images/archives.ts";
 import { cleanLab } from "../cluster.ts";
 import { diskOf } from "../host-disk.ts";
 import { testLab } from "../lab.ts";

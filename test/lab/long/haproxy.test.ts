@@ -5,17 +5,17 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { IngressOptions } from "../../../src/core/model/ingress.ts";
-import { planIdleClose, planDeregistration, planServers } from "../../../workers/agent/network/ingress/plan-servers.ts";
+import type { IngressOptions } from "#core/model/ingress.ts";
+import { planIdleClose, planDeregistration, planServers } from "#workers/agent/network/ingress/plan-servers.ts";
 import {
   DEFAULT_BACKEND_INPUT,
   LOCAL_PEER,
   renderBackendBody,
   renderCounterPeers,
   renderServers,
-} from "../../../workers/agent/network/ingress/render-backend.ts";
-import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/parse-runtime.ts";
-import type { ProxyServer } from "../../../workers/agent/network/ingress/proxy-config.ts";
+} from "#workers/agent/network/ingress/render-backend.ts";
+import { parseConnections, parseServers } from "#workers/agent/network/ingress/parse-runtime.ts";
+import type { ProxyServer } from "#workers/agent/network/ingress/proxy-config.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 

@@ -4,11 +4,11 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { CertificateView, IngressRouteView, IngressStatsView } from "../../../src/contract/ingress.ts";
-import type { RolloutDetailView } from "../../../src/contract/rollouts.ts";
-import { type TrafficStats, NO_TRAFFIC } from "../../../src/core/model/traffic-stats.ts";
-import { findConfigErrorSource } from "../../../workers/agent/network/ingress/config-errors.ts";
-import { validateConfigCommand } from "../../../workers/agent/network/ingress/proxy-unit.ts";
+import type { CertificateView, IngressRouteView, IngressStatsView } from "#contract/ingress.ts";
+import type { RolloutDetailView } from "#contract/rollouts.ts";
+import { type TrafficStats, NO_TRAFFIC } from "#core/model/traffic-stats.ts";
+import { findConfigErrorSource } from "#workers/agent/network/ingress/config-errors.ts";
+import { validateConfigCommand } from "#workers/agent/network/ingress/proxy-unit.ts";
 import { acmeServerOf, startAcmeServer } from "../acme-server.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { overHttp2, overTls, type TalkerResponse, serialOf } from "../ingress-callers.ts";

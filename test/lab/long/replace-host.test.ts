@@ -3,11 +3,11 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "../../../src/contract/nodes.ts";
-import type { StandbyView } from "../../../src/contract/standby.ts";
-import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
-import { AGENT_BINARY } from "../../../src/ssh/paths.ts";
-import { onlyCommandIn } from "../../remedies/commands.ts";
+import type { NodeView } from "#contract/nodes.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import type { ClusterProblem, StatusView } from "#contract/status.ts";
+import { AGENT_BINARY } from "#ssh/paths.ts";
+import { onlyCommandIn } from "#test/remedies/commands.ts";
 import { BINARY, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { type InstalledCoordinator, type PairCluster, startPairCluster } from "../pair-cluster.ts";

@@ -2,8 +2,8 @@
 // host's death.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts";
-import { commandsIn } from "../../remedies/commands.ts";
+import type { ClusterProblem, StatusView } from "#contract/status.ts";
+import { commandsIn } from "#test/remedies/commands.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { ProjectFolder } from "../project-folder.ts";

@@ -3,9 +3,9 @@
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { MeshNode, ServiceRoutes } from "../../../src/core/model/routes.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
+import { asId } from "#core/model/ids.ts";
+import type { MeshNode, ServiceRoutes } from "#core/model/routes.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import type { Lab } from "../lab.ts";
 import { runOrThrow } from "../run-command.ts";

@@ -3,21 +3,21 @@
 // `remove` removes the network setup, and `open ADDRESS` counts open connections.
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { DockerEngine } from "../../../workers/agent/engine/docker-engine.ts";
-import { createSystemClock } from "../../../src/system/clock.ts";
-import { configureLog, createLog } from "../../../src/system/log.ts";
-import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
-import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
-import { LinuxFirewallHost } from "../../../workers/agent/network/firewall/linux-host.ts";
-import { LinuxBridgePorts } from "../../../workers/agent/network/firewall/linux-bridge-ports.ts";
-import { AntiSpoofing } from "../../../workers/agent/network/firewall/anti-spoofing.ts";
-import { BridgeRepair } from "../../../workers/agent/network/firewall/bridge-repair.ts";
-import { ensureMeshKey } from "../../../workers/agent/network/mesh-key.ts";
-import { MeshController } from "../../../workers/agent/network/mesh/mesh-controller.ts";
-import { EndpointResolver, resolveHostName } from "../../../workers/agent/network/mesh/underlay.ts";
-import { runOnHost } from "../../../workers/agent/network/run-command.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NetworkView } from "#ports/node-network.ts";
+import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
+import { createSystemClock } from "#system/clock.ts";
+import { configureLog, createLog } from "#system/log.ts";
+import { Conntrack } from "#workers/agent/network/firewall/conntrack.ts";
+import { FirewallController } from "#workers/agent/network/firewall/firewall-controller.ts";
+import { LinuxFirewallHost } from "#workers/agent/network/firewall/linux-host.ts";
+import { LinuxBridgePorts } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
+import { AntiSpoofing } from "#workers/agent/network/firewall/anti-spoofing.ts";
+import { BridgeRepair } from "#workers/agent/network/firewall/bridge-repair.ts";
+import { ensureMeshKey } from "#workers/agent/network/mesh-key.ts";
+import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
+import { EndpointResolver, resolveHostName } from "#workers/agent/network/mesh/underlay.ts";
+import { runOnHost } from "#workers/agent/network/run-command.ts";
 
 const DIRECTORY = "/var/lib/davit-net";
 const POLL_INTERVAL_MS = 20;

@@ -4,7 +4,7 @@
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { expectText, startChromium, visit } from "../../browser/chromium.ts";
+import { expectText, startChromium, visit } from "#test/browser/chromium.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { buildProjects, BUILDS } from "./prepare.ts";

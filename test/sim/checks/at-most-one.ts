@@ -3,10 +3,10 @@
 // a working agent could have stopped. A replacement is placed only after the old task's end is saved or reported by its
 // node, and has a higher fencing token. No task uses a volume while a task with a lease still uses its old data.
 
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Change, Task, TaskStatus } from "../../../src/core/model/records.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
-import type { Commit } from "../../../src/ports/store.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Change, Task, TaskStatus } from "#core/model/records.ts";
+import { type State, versionKey } from "#core/model/world.ts";
+import type { Commit } from "#ports/store.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";

@@ -2,9 +2,9 @@
 // knows that the task has ended. S7: davit never touches containers that it does not own. S12: no machine is
 // overcommitted, and a volume's data is on one host only.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { asId } from "#core/model/ids.ts";
+import { type State, versionKey } from "#core/model/world.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Host } from "../world/host.ts";
 import { isWorkingImage } from "../workload/services.ts";

@@ -1,8 +1,8 @@
 // Checks invariant S20 for engines: a task is replaced only after its engine has been down for its `replace_after`.
 
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { NodeStatus, Task } from "../../../src/core/model/records.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { NodeStatus, Task } from "#core/model/records.ts";
+import { type State, versionKey } from "#core/model/world.ts";
 import { isEngineDown } from "./node-gone.ts";
 import { nameOf } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";

@@ -2,10 +2,10 @@
 // epoch, and epochs increase. S2: an agent accepts only one chain of coordinators, and its data never goes back. S5:
 // acknowledged changes are on disk, and no agent has uncommitted data.
 
-import type { DocumentVersion } from "../../../src/core/model/document-version.ts";
-import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
-import type { Change } from "../../../src/core/model/records.ts";
-import type { Commit } from "../../../src/ports/store.ts";
+import type { DocumentVersion } from "#core/model/document-version.ts";
+import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { Change } from "#core/model/records.ts";
+import type { Commit } from "#ports/store.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
 import { BaseObserver, type Simulation } from "../world/simulation.ts";

@@ -2,10 +2,10 @@
 // valid cause, a suspended job starts no runs automatically, and the concurrency policy holds. A run succeeds only if
 // its containers really succeeded.
 
-import type { JobRun, JobSpec, JobState, RunCause } from "../../../src/core/model/job.ts";
-import type { Change, Service, ServiceVersion, Task } from "../../../src/core/model/records.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
-import type { Commit } from "../../../src/ports/store.ts";
+import type { JobRun, JobSpec, JobState, RunCause } from "#core/model/job.ts";
+import type { Change, Service, ServiceVersion, Task } from "#core/model/records.ts";
+import { type State, versionKey } from "#core/model/world.ts";
+import type { Commit } from "#ports/store.ts";
 import { nextRunTime } from "../fakes/calendar.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";

@@ -1,8 +1,8 @@
 // Reports the bugs that davit notices itself and only logs. It compares with the product's own constants, so that a
 // rewording cannot switch it off.
 
-import { PLANNER_BUGS } from "../../../src/coordinator/scheduler/scheduler-controller.ts";
-import { BROKEN_INVARIANT } from "../../../src/core/model/invariant.ts";
+import { PLANNER_BUGS } from "#coordinator/scheduler/scheduler-controller.ts";
+import { BROKEN_INVARIANT } from "#core/model/invariant.ts";
 import type { Journal } from "../kernel/journal.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

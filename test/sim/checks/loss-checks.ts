@@ -1,9 +1,9 @@
 // Checks invariant L1 during faults: soon after a working coordinator detects a lost node, each of its tasks has a
 // replacement, placed or waiting.
 
-import type { Node, Service, Task } from "../../../src/core/model/records.ts";
-import { desiredReplicas } from "../../../src/core/model/scale.ts";
-import { versionKey, type World } from "../../../src/core/model/world.ts";
+import type { Node, Service, Task } from "#core/model/records.ts";
+import { desiredReplicas } from "#core/model/scale.ts";
+import { versionKey, type World } from "#core/model/world.ts";
 import type { DeadlineRule } from "./deadline-check.ts";
 import { isDownWithEngine } from "./node-gone.ts";
 import { isFinished } from "./slot-facts.ts";

@@ -2,11 +2,11 @@
 // or a drain that another node can absorb, the old task stops only when the new one is healthy. S9: moves respect the
 // update parallelism. S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
 
-import { hasTerminated, isOnShuttingDownNode } from "../../../src/core/facts/tasks.ts";
-import type { Change, Node, Service, Task } from "../../../src/core/model/records.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { applyChange, copyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
-import type { Commit } from "../../../src/ports/store.ts";
+import { hasTerminated, isOnShuttingDownNode } from "#core/facts/tasks.ts";
+import type { Change, Node, Service, Task } from "#core/model/records.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { applyChange, copyState, type MutableState, versionKey } from "#core/model/world.ts";
+import type { Commit } from "#ports/store.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
 import { isNodeGone, isTaskGone } from "./node-gone.ts";

@@ -3,9 +3,9 @@
 // state nodes route only to working tasks. A node also drops a dead task soon after the task's node detects that or
 // falls silent, even without a coordinator, provided that the two nodes are connected.
 
-import { hasReleasedResources } from "../../../src/core/facts/tasks.ts";
-import type { Commit } from "../../../src/ports/store.ts";
-import { TEST_CONNECTION_INTERVAL_MS } from "../../../workers/agent/peers/health-publisher.ts";
+import { hasReleasedResources } from "#core/facts/tasks.ts";
+import type { Commit } from "#ports/store.ts";
+import { TEST_CONNECTION_INTERVAL_MS } from "#workers/agent/peers/health-publisher.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";

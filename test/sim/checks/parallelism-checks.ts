@@ -2,10 +2,10 @@
 // change starts with its new task, or with the stop of the old task if the new one was prepared. If no old task ever
 // worked, all slots may change at once.
 
-import type { Service, Task } from "../../../src/core/model/records.ts";
-import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
-import type { MutableState } from "../../../src/core/model/world.ts";
-import { areAllOldTasksBroken, awaitsStartOrder, isOldTask } from "../../fakes/preparation.ts";
+import type { Service, Task } from "#core/model/records.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import type { MutableState } from "#core/model/world.ts";
+import { areAllOldTasksBroken, awaitsStartOrder, isOldTask } from "#test/fakes/preparation.ts";
 import { hasFailed, isFinished, nameOf, type Slot } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

@@ -2,13 +2,13 @@
 // tasks when too few would remain. S9: it respects the parallelism. S11: a failed version starts no tasks, and a
 // rollback is not rolled back. S12, S13: no task is placed where it does not fit or is not allowed.
 
-import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { Change, Service, Task } from "../../../src/core/model/records.ts";
-import type { Rollout } from "../../../src/core/model/rollout.ts";
-import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
-import { applyChange, copyState, type MutableState, type State, versionKey } from "../../../src/core/model/world.ts";
-import type { Commit } from "../../../src/ports/store.ts";
-import { predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
+import { asId, type NodeId } from "#core/model/ids.ts";
+import type { Change, Service, Task } from "#core/model/records.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { applyChange, copyState, type MutableState, type State, versionKey } from "#core/model/world.ts";
+import type { Commit } from "#ports/store.ts";
+import { predecessorOnSameNode, reservedCpus } from "#test/fakes/preparation.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
 import { EngineDelayCheck } from "./engine-delay-check.ts";

@@ -1,8 +1,8 @@
 // Tests when the check S12 counts a stopped task and its replacement on the same node as one.
 
 import { expect, test } from "vitest";
-import type { Task, TaskStatus } from "../../../src/core/model/records.ts";
-import { emptyState } from "../../../src/core/model/world.ts";
+import type { Task, TaskStatus } from "#core/model/records.ts";
+import { emptyState } from "#core/model/world.ts";
 import { hasHandedOver } from "./slot-facts.ts";
 
 test.each([

@@ -1,8 +1,8 @@
 // Provides queries about a service's tasks and slots that several checks share.
 
-import type { Task } from "../../../src/core/model/records.ts";
-import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
+import type { Task } from "#core/model/records.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { type State, versionKey } from "#core/model/world.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 
 export type HostContainers = {

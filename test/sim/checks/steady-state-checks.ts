@@ -3,18 +3,18 @@
 // S7: no unassigned containers run. S21: the history is bounded.
 
 import { nextRunTime } from "../fakes/calendar.ts";
-import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
-import { TASK_HISTORY_LIMIT, VERSION_HISTORY_LIMIT, type Service, type Task } from "../../../src/core/model/records.ts";
-import { type Rollout } from "../../../src/core/model/rollout.ts";
-import { isJobMode } from "../../../src/core/model/service-spec.ts";
-import { applyChanges, copyState, type State, versionKey } from "../../../src/core/model/world.ts";
-import { clockJumpChanges } from "../../../src/core/plan/clock-jumps.ts";
-import { RECHECK_MS } from "../../../src/core/plan/lost-edge-tasks.ts";
-import { isLost } from "../../../src/core/facts/nodes.ts";
-import { plan } from "../../../src/core/plan/plan.ts";
-import { isPaused } from "../../../src/core/facts/rollouts.ts";
-import { stepToChanges } from "../../../src/core/plan/step.ts";
-import { describeStep } from "../../../src/core/plan/describe-step.ts";
+import { asId, idSourceFrom } from "#core/model/ids.ts";
+import { TASK_HISTORY_LIMIT, VERSION_HISTORY_LIMIT, type Service, type Task } from "#core/model/records.ts";
+import { type Rollout } from "#core/model/rollout.ts";
+import { isJobMode } from "#core/model/service-spec.ts";
+import { applyChanges, copyState, type State, versionKey } from "#core/model/world.ts";
+import { clockJumpChanges } from "#core/plan/clock-jumps.ts";
+import { RECHECK_MS } from "#core/plan/lost-edge-tasks.ts";
+import { isLost } from "#core/facts/nodes.ts";
+import { plan } from "#core/plan/plan.ts";
+import { isPaused } from "#core/facts/rollouts.ts";
+import { stepToChanges } from "#core/plan/step.ts";
+import { describeStep } from "#core/plan/describe-step.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import { alwaysSucceeds } from "../workload/jobs.ts";
 import { isWorkingImage } from "../workload/services.ts";

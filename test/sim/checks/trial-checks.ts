@@ -3,10 +3,10 @@
 // canary phase and stops no task that it needs. L2: a rollout fails for lack of progress only after its deadline, not
 // counting pauses.
 
-import type { NodeStatus, Service, Task, TaskStatus } from "../../../src/core/model/records.ts";
-import type { Rollout } from "../../../src/core/model/rollout.ts";
-import type { UpdateStrategy } from "../../../src/core/model/update-policy.ts";
-import { type State, versionKey } from "../../../src/core/model/world.ts";
+import type { NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import type { UpdateStrategy } from "#core/model/update-policy.ts";
+import { type State, versionKey } from "#core/model/world.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 /** Provided by PlanChecks: the coordinator's time, and its view of which tasks are healthy or lost. */

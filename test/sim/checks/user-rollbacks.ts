@@ -1,8 +1,8 @@
 // Remembers the rollbacks and aborts that the user has commanded. S11 takes the rejected versions from this list, not
 // from what the coordinator has recorded about them.
 
-import type { Service } from "../../../src/core/model/records.ts";
-import type { State } from "../../../src/core/model/world.ts";
+import type { Service } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 
 type Rollback = { readonly serviceId: string; readonly index: number; readonly from: number; readonly to: number };
 

@@ -2,12 +2,12 @@
 // order, but may be late or never arrive. During a partition they wait until it heals or one side closes: the
 // coordinator after missed keep-alives, the agent only when it is notified, which can be much later.
 
-import type { AgentFrame, CoordinatorFrame, Frame } from "../../../src/core/protocol/frames.ts";
-import { MAX_QUEUED_BYTES } from "../../../src/core/protocol/frames.ts";
-import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { ControlStream } from "../../../src/ports/node-session.ts";
-import type { AgentStream } from "../../../workers/agent/session/shared.ts";
+import type { AgentFrame, CoordinatorFrame, Frame } from "#core/protocol/frames.ts";
+import { MAX_QUEUED_BYTES } from "#core/protocol/frames.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ControlStream } from "#ports/node-session.ts";
+import type { AgentStream } from "#workers/agent/session/shared.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Network } from "./network.ts";
 

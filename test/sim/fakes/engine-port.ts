@@ -1,8 +1,8 @@
 // Implements the ContainerEngine that a simulated agent calls. Every call takes time, fails while the daemon is down,
 // and sometimes hangs. The daemon completes a call even if the caller has died.
 
-import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
+import type { ResourceSpec } from "#core/model/service-spec.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
 import {
   type ContainerEngine,
   type EngineContainer,
@@ -11,7 +11,7 @@ import {
   type EngineImage,
   type LogChunk,
   type VolumeDriver,
-} from "../../../src/ports/container-engine.ts";
+} from "#ports/container-engine.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { SimContainer, MachineEngine } from "./machine-engine.ts";
 

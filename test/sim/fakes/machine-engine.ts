@@ -1,8 +1,8 @@
 // Holds the containers, images, volumes and networks of a simulated machine, and a daemon that may be down. The agent
 // accesses them through engine-port.ts. Invariant checks read them directly.
 
-import type { ContainerRequest, EngineEvent, EngineNetwork } from "../../../src/ports/container-engine.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import type { ContainerRequest, EngineEvent, EngineNetwork } from "#ports/container-engine.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import { Lifetime, type Scheduler } from "../kernel/scheduler.ts";

@@ -1,8 +1,8 @@
 // Simulates TCP connections between agents over the mesh. Messages arrive in order, may be late or never arrive, and
 // wait during a partition. Also simulates network probes of containers, based on which containers run.
 
-import type { PeerFrame } from "../../../src/core/protocol/peer-frames.ts";
-import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
+import type { PeerFrame } from "#core/protocol/peer-frames.ts";
+import type { PeerLinks, PeerStream } from "#ports/peer-links.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Host } from "../world/host.ts";
 import type { Simulation } from "../world/simulation.ts";

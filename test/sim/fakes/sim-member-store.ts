@@ -1,15 +1,15 @@
 // Simulates the database of a member of a pair. Like the real worker, it carries out one call at a time. A recorded
 // write is the call as JSON, and a copy is the whole file as JSON.
 
-import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
-import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
-import type { AuditEntry } from "../../../src/core/model/records.ts";
-import type { DeniedRequest } from "../../../src/core/model/denied-requests.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import { emptyState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import type { DatabaseHead, PairRecord } from "../../../src/core/pair/pair-record.ts";
-import { MEMBER_RECORD_KINDS, type PairMemberStore, type RecordedWrite } from "../../../src/ports/pair.ts";
-import type { Commit, CommitResult, LoadedState, Store } from "../../../src/ports/store.ts";
+import { DavitError, DiskFullError } from "#core/model/errors.ts";
+import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { AuditEntry } from "#core/model/records.ts";
+import type { DeniedRequest } from "#core/model/denied-requests.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { emptyState, RECORD_KINDS, type State } from "#core/model/world.ts";
+import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";
+import { MEMBER_RECORD_KINDS, type PairMemberStore, type RecordedWrite } from "#ports/pair.ts";
+import type { Commit, CommitResult, LoadedState, Store } from "#ports/store.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { SIM_SCHEMA, SimStore, StoreFile } from "./sim-store.ts";

@@ -1,10 +1,10 @@
 // Fakes signatures without cryptography: a token contains the ID of the key that signed it. The real code on both sides
 // still checks the token's claims.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { IssuerKey } from "../../../src/core/model/records.ts";
-import type { Hasher } from "../../../src/ports/hasher.ts";
-import type { Claims, Signer, Verifier } from "../../../src/ports/signer.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { IssuerKey } from "#core/model/records.ts";
+import type { Hasher } from "#ports/hasher.ts";
+import type { Claims, Signer, Verifier } from "#ports/signer.ts";
 
 /** Returns a public key in the form that the real code expects: a JWK text with a key ID. */
 export function publicKey(kid: string): string {

@@ -2,10 +2,10 @@
 // the agent's deadlines, freezes each cgroup whose deadline has passed, and kills its containers. It needs neither agent
 // nor engine.
 
-import { asId, type TaskId } from "../../../src/core/model/ids.ts";
-import { parseDeadlines } from "../../../workers/agent/fence/deadlines.ts";
-import { WATCHDOG_FILES } from "../../../workers/agent/fence/units.ts";
-import { FakeWatchdog } from "../../fakes/fake-watchdog.ts";
+import { asId, type TaskId } from "#core/model/ids.ts";
+import { parseDeadlines } from "#workers/agent/fence/deadlines.ts";
+import { WATCHDOG_FILES } from "#workers/agent/fence/units.ts";
+import { FakeWatchdog } from "#test/fakes/fake-watchdog.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { AgentFiles } from "./agent-files.ts";

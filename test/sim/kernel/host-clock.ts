@@ -1,7 +1,7 @@
 // Simulates the clocks of a machine. They run slightly fast or slow, the wall clock can be stepped, and the boot clock
 // restarts at each boot.
 
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
 import type { Lifetime, Scheduler } from "./scheduler.ts";
 
 /** The wall clock time at the start of a simulation, a day in 2027. */

@@ -1,6 +1,6 @@
 // Records the log of a simulation. A hash covers all lines, and the last lines are kept to explain a violation.
 
-import type { Log, LogFields } from "../../../src/ports/log.ts";
+import type { Log, LogFields } from "#ports/log.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 const KEPT_LINES = 120;

@@ -3,7 +3,7 @@
 // therefore cannot interfere, and the order of events is deterministic.
 
 import { drainMicrotasks } from "bun:jsc";
-import type { Timer } from "../../../src/ports/clock.ts";
+import type { Timer } from "#ports/clock.ts";
 
 /**
  * The lifetime of a process, or of a machine with its processes. Its events are dropped after it ends, and postponed

@@ -1,7 +1,7 @@
 // Generates random numbers from a seed. Each part of a simulation has its own generator, so that an extra draw in one
 // part does not affect the others.
 
-import type { Random } from "../../../src/ports/random.ts";
+import type { Random } from "#ports/random.ts";
 
 export class SeededRandom {
   readonly #seed: string;

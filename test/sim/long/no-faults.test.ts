@@ -2,11 +2,11 @@
 // tests draining a node, and placing a task once capacity becomes free.
 
 import { describe, expect, test } from "vitest";
-import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { updateNode } from "../../../src/core/commands/nodes.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { template } from "../../fakes/world-model.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { updateNode } from "#core/commands/nodes.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { template } from "#test/fakes/world-model.ts";
 import { Cluster } from "../world/cluster.ts";
 
 const HOUR_MS = 3_600_000;

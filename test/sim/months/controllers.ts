@@ -1,19 +1,19 @@
 // Creates the real controllers that other simulations leave out: those of certificates, state backups, usage,
 // autoscaling, problems and notifications. Certificates are plain text, and the ACME server grants every order.
 
-import type { ViewDependencies } from "../../../src/api/dependencies.ts";
-import { clusterViews } from "../../../src/api/status.ts";
-import { CertificateController } from "../../../src/coordinator/certificates/certificate-controller.ts";
-import type { Controller, ControllerContext } from "../../../src/coordinator/controllers/controller.ts";
-import { NotificationController } from "../../../src/coordinator/notifications/notification-controller.ts";
-import { ProblemLogController } from "../../../src/coordinator/problem-log-controller.ts";
-import { AutoscaleController } from "../../../src/coordinator/scheduler/autoscale-controller.ts";
-import { StateBackupController } from "../../../src/coordinator/state-backups/state-backup-controller.ts";
-import { UsageController } from "../../../src/coordinator/usage/usage-controller.ts";
-import type { Node } from "../../../src/core/model/records.ts";
-import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "../../../src/core/model/state-backup.ts";
-import { findProblems } from "../../../src/core/problems/find-problems.ts";
-import { historyInMemory, steadyReading } from "../../fakes/model-usage.ts";
+import type { ViewDependencies } from "#api/dependencies.ts";
+import { clusterViews } from "#api/status.ts";
+import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
+import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
+import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
+import { ProblemLogController } from "#coordinator/problem-log-controller.ts";
+import { AutoscaleController } from "#coordinator/scheduler/autoscale-controller.ts";
+import { StateBackupController } from "#coordinator/state-backups/state-backup-controller.ts";
+import { UsageController } from "#coordinator/usage/usage-controller.ts";
+import type { Node } from "#core/model/records.ts";
+import { STATE_BACKUP_LIMIT, STATE_BACKUPS_FOLDER } from "#core/model/state-backup.ts";
+import { findProblems } from "#core/problems/find-problems.ts";
+import { historyInMemory, steadyReading } from "#test/fakes/model-usage.ts";
 import { SimStore } from "../fakes/sim-store.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Cluster } from "../world/cluster.ts";

@@ -3,13 +3,13 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { addImage } from "../../../src/core/commands/images.ts";
-import { addNotificationChannel } from "../../../src/core/commands/notification-channels.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { withLifetime } from "../../../src/core/commands/stacks/previews.ts";
-import { withProject } from "../../../src/core/commands/stacks/record-project.ts";
-import { createToken, revokeToken } from "../../../src/core/commands/tokens.ts";
-import { load, problems, sha256 } from "../../compose/harness.ts";
+import { addImage } from "#core/commands/images.ts";
+import { addNotificationChannel } from "#core/commands/notification-channels.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { withLifetime } from "#core/commands/stacks/previews.ts";
+import { withProject } from "#core/commands/stacks/record-project.ts";
+import { createToken, revokeToken } from "#core/commands/tokens.ts";
+import { load, problems, sha256 } from "#test/compose/harness.ts";
 import { simHasher } from "../fakes/trust.ts";
 import type { Host } from "../world/host.ts";
 import type { LongLivedCluster } from "./long-lived-cluster.ts";

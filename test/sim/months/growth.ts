@@ -1,7 +1,7 @@
 // Decides from the daily sizes of a long simulation what keeps growing, and renders the report. Has no side effects.
 
-import { KEY_LIFETIME_MS, KEY_RETENTION_MS } from "../../../src/coordinator/keys/key-rotation-controller.ts";
-import { HISTORY_LIMIT } from "../../../workers/store/store-database.ts";
+import { KEY_LIFETIME_MS, KEY_RETENTION_MS } from "#coordinator/keys/key-rotation-controller.ts";
+import { HISTORY_LIMIT } from "#workers/store/store-database.ts";
 
 export const DAYS = 90;
 /**

@@ -3,9 +3,9 @@
 
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { type Command, withAudit } from "../../../src/core/commands/command.ts";
-import { guarded } from "../../../src/core/confinement/guard.ts";
-import type { Commit } from "../../../src/ports/store.ts";
+import { type Command, withAudit } from "#core/commands/command.ts";
+import { guarded } from "#core/confinement/guard.ts";
+import type { Commit } from "#ports/store.ts";
 import { reportLoggedBugs } from "../checks/logged-bugs.ts";
 import { ViolationRecorder } from "../checks/violation.ts";
 import { addVolumeControllers } from "../volumes/run-seed.ts";

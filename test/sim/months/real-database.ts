@@ -2,11 +2,11 @@
 // and the tables and files can be measured.
 
 import { mkdirSync } from "node:fs";
-import type { EpochHistory } from "../../../src/core/model/lease.ts";
-import type { Change } from "../../../src/core/model/records.ts";
-import { RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import type { Commit } from "../../../src/ports/store.ts";
-import { StoreDatabase } from "../../../workers/store/store-database.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { Change } from "#core/model/records.ts";
+import { RECORD_KINDS, type State } from "#core/model/world.ts";
+import type { Commit } from "#ports/store.ts";
+import { StoreDatabase } from "#workers/store/store-database.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
 

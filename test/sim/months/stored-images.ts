@@ -4,17 +4,17 @@
 import { createHash } from "node:crypto";
 import { statSync } from "node:fs";
 import { join } from "node:path";
-import type { Controller, ControllerContext } from "../../../src/coordinator/controllers/controller.ts";
-import { ImageCleanupController } from "../../../src/coordinator/images/image-cleanup-controller.ts";
-import { ImageDeliveryController } from "../../../src/coordinator/images/image-delivery-controller.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { digestHex, type ImageBlob, type ImageContent } from "../../../src/core/model/image.ts";
-import type { Node } from "../../../src/core/model/records.ts";
-import { BlobStore } from "../../../src/images/blob-store.ts";
-import type { AgentCore } from "../../../workers/agent/agent-core.ts";
-import type { AgentPorts } from "../../../workers/agent/agent-ports.ts";
-import { NodeImages } from "../../../workers/agent/images/node-images.ts";
-import { ImagePruner } from "../../../workers/agent/tasks/image-pruner.ts";
+import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
+import { ImageCleanupController } from "#coordinator/images/image-cleanup-controller.ts";
+import { ImageDeliveryController } from "#coordinator/images/image-delivery-controller.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { digestHex, type ImageBlob, type ImageContent } from "#core/model/image.ts";
+import type { Node } from "#core/model/records.ts";
+import { BlobStore } from "#images/blob-store.ts";
+import type { AgentCore } from "#workers/agent/agent-core.ts";
+import type { AgentPorts } from "#workers/agent/agent-ports.ts";
+import { NodeImages } from "#workers/agent/images/node-images.ts";
+import { ImagePruner } from "#workers/agent/tasks/image-pruner.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 

@@ -1,7 +1,7 @@
 // Finds the mutant that scripts/sim-mutants.ts has chosen for this process, in the variable SIM_MUTANT.
 
 import { join } from "node:path";
-import { ROOT, type Source } from "../../tidy/sources.ts";
+import { ROOT, type Source } from "#test/tidy/sources.ts";
 import { MUTANTS } from "./mutants.ts";
 import { mutate, readCode } from "./mutate.ts";
 

@@ -1,7 +1,7 @@
 // Applies a mutant to the source. It finds the location by function name and by text without whitespace, so mutants
 // survive moving a function, merging files and reformatting.
 
-import { sources, type Source } from "../../tidy/sources.ts";
+import { sources, type Source } from "#test/tidy/sources.ts";
 import type { Mutant } from "./mutant.ts";
 
 /** Matches a top-level declaration. oxfmt starts these in the first column. */

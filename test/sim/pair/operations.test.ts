@@ -1,10 +1,10 @@
 // Simulates what users do with a standby coordinator: adding, removing, switching and upgrading it.
 
 import { describe, expect, test } from "vitest";
-import { MEMBER_FILE } from "../../../src/core/pair/pair-record.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { StoredImage } from "../../../src/core/model/image.ts";
-import { DATA_PART_CHARS } from "../../../src/core/pair/messages.ts";
+import { MEMBER_FILE } from "#core/pair/pair-record.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { StoredImage } from "#core/model/image.ts";
+import { DATA_PART_CHARS } from "#core/pair/messages.ts";
 import { snapshotOf } from "../fakes/sim-member-store.ts";
 import { SIM_SCHEMA } from "../fakes/sim-store.ts";
 import { Scenario } from "./scenario.ts";

@@ -2,13 +2,13 @@
 // five times a second, and the checks of history, leases and the pair watch all that happens.
 
 import { expect } from "vitest";
-import { unchanged } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { invariant } from "../../../src/core/model/invariant.ts";
-import type { Change } from "../../../src/core/model/records.ts";
-import type { PairStatus } from "../../../src/core/pair/status.ts";
-import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { unchanged } from "#core/commands/command.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { asId } from "#core/model/ids.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { Change } from "#core/model/records.ts";
+import type { PairStatus } from "#core/pair/status.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { HistoryChecks } from "../checks/history-checks.ts";
 import { LeaseChecks } from "../checks/lease-checks.ts";
 import { PairChecks } from "../checks/pair-checks.ts";

@@ -4,13 +4,13 @@
 // on stdout.
 
 import { createServer, type Socket } from "node:net";
-import { canonicalJson } from "../../../src/core/model/canonical.ts";
-import type { DocumentVersion } from "../../../src/core/model/document-version.ts";
-import type { Routes } from "../../../src/core/model/routes.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskAssignment, AssignmentsDelta } from "../../../src/core/model/assignments.ts";
-import { HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
-import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
+import { canonicalJson } from "#core/model/canonical.ts";
+import type { DocumentVersion } from "#core/model/document-version.ts";
+import type { Routes } from "#core/model/routes.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { TaskAssignment, AssignmentsDelta } from "#core/model/assignments.ts";
+import { HEARTBEAT_INTERVAL_MS } from "#core/model/lease.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import {
   type AgentFrame,
   type CoordinatorFrame,
@@ -18,9 +18,9 @@ import {
   HANDSHAKE_VERSION,
   PROTOCOL_VERSION,
   type RoutesFrame,
-} from "../../../src/core/protocol/frames.ts";
-import { createHasher } from "../../../src/system/hasher.ts";
-import { joinRoutesParts, unpackSections } from "../../../workers/agent/state/routes-parts.ts";
+} from "#core/protocol/frames.ts";
+import { createHasher } from "#system/hasher.ts";
+import { joinRoutesParts, unpackSections } from "#workers/agent/state/routes-parts.ts";
 import { signerBy } from "../fakes/trust.ts";
 import { serveCommands } from "./command-lines.ts";
 import type { AgentsCommand } from "./messages.ts";

@@ -1,11 +1,11 @@
 // Simulates the links of edge nodes. Nodes of one site always reach each other. An edge node reaches a gateway only if
 // its site's uplink works, and if the meshes that both have applied agree. It reaches no other machine directly.
 
-import { pathBetween } from "../../../src/core/mesh/paths.ts";
-import { deepEqual } from "../../../src/core/model/canonical.ts";
-import type { NodeStatus } from "../../../src/core/model/records.ts";
-import type { MeshRoutes } from "../../../src/core/model/routes.ts";
-import type { NetworkController } from "../../../src/ports/node-network.ts";
+import { pathBetween } from "#core/mesh/paths.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import type { NodeStatus } from "#core/model/records.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
+import type { NetworkController } from "#ports/node-network.ts";
 import type { HopModel } from "../fakes/network.ts";
 import type { Host } from "../world/host.ts";
 import type { Simulation } from "../world/simulation.ts";

@@ -1,17 +1,17 @@
 // Runs `davit volume prune` with the command line's selection and the API's guard. Only a volume's name or `--force`
 // allows it to delete writes that the current data lacks (D1).
 
-import { dataFacts, withCheck } from "../../../src/api/volumes/deletion-guard.ts";
-import type { VolumeSizeView } from "../../../src/contract/volumes.ts";
-import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
-import type { Volume } from "../../../src/core/model/records.ts";
-import type { State } from "../../../src/core/model/world.ts";
-import { checkDeletion, type Deletion, type VolumeRisks } from "../../../src/core/volumes/check-deletion.ts";
-import { copyRisks } from "../../../src/core/volumes/data-risk.ts";
-import { riskAcceptedByPrune, selectForPrune } from "../../../src/core/volumes/prune-selection.ts";
+import { dataFacts, withCheck } from "#api/volumes/deletion-guard.ts";
+import type { VolumeSizeView } from "#contract/volumes.ts";
+import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import type { Volume } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
+import { checkDeletion, type Deletion, type VolumeRisks } from "#core/volumes/check-deletion.ts";
+import { copyRisks } from "#core/volumes/data-risk.ts";
+import { riskAcceptedByPrune, selectForPrune } from "#core/volumes/prune-selection.ts";
 import type { Host } from "../world/host.ts";
 import type { DataOperator, DataOperatorInput } from "./data-operator.ts";
-import { copyOn, nodesWith } from "../../../src/core/facts/copies.ts";
+import { copyOn, nodesWith } from "#core/facts/copies.ts";
 
 type PruneArguments = { readonly names: readonly string[]; readonly force: boolean };
 

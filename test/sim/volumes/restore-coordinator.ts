@@ -1,13 +1,13 @@
 // Restores the simulated coordinator from an earlier copy of its database, with the steps of `davit restore`: it asks the
 // nodes, adopts their tasks and epochs, and puts the volumes on hold.
 
-import { createTrust, createSigners } from "../../../src/coordinator/keys/trust.ts";
-import { queryNodes } from "../../../src/coordinator/restore/query-nodes.ts";
-import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { adoptRunningTasks } from "../../../src/core/restore/adopt.ts";
-import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
+import { createTrust, createSigners } from "#coordinator/keys/trust.ts";
+import { queryNodes } from "#coordinator/restore/query-nodes.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/model/ids.ts";
+import { applyChanges, copyState } from "#core/model/world.ts";
+import { adoptRunningTasks } from "#core/restore/adopt.ts";
+import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
 import type { StoreFile } from "../fakes/sim-store.ts";
 import { signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
 import { Lifetime } from "../kernel/scheduler.ts";

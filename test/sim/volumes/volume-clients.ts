@@ -1,13 +1,13 @@
 // Implements the clients of the volume controllers on the model. A request takes time, needs a route to a living agent,
 // and may fail after it has had its effect.
 
-import type { VolumeClients, VolumeControllers } from "../../../src/coordinator/volumes/volume-controllers.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { VolumeId } from "../../../src/core/model/ids.ts";
-import { BROKEN_INVARIANT } from "../../../src/core/model/invariant.ts";
-import type { Node } from "../../../src/core/model/records.ts";
-import { parseStagingName, stagingName } from "../../../src/core/model/staging-volume.ts";
-import type { VolumeNode } from "../../fakes/volume-node.ts";
+import type { VolumeClients, VolumeControllers } from "#coordinator/volumes/volume-controllers.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { VolumeId } from "#core/model/ids.ts";
+import { BROKEN_INVARIANT } from "#core/model/invariant.ts";
+import type { Node } from "#core/model/records.ts";
+import { parseStagingName, stagingName } from "#core/model/staging-volume.ts";
+import type { VolumeNode } from "#test/fakes/volume-node.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";

@@ -1,18 +1,18 @@
 // Simulates the cluster's users, who deploy, update, scale, roll back, drain, label and remove at random times with the
 // real commands. Commands may be rejected. Accepted ones are reported to the checks.
 
-import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { checkGatewayIsNotNeeded } from "../../../src/core/commands/edge-settings.ts";
-import { runJob, setJobSuspended } from "../../../src/core/commands/jobs.ts";
-import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
-import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
-import { rollbackService, scaleService, updateService } from "../../../src/core/commands/services.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { Change, Service } from "../../../src/core/model/records.ts";
-import { isJobMode, type ServiceSpec, type StackSpec } from "../../../src/core/model/service-spec.ts";
-import { hasReleasedResources } from "../../../src/core/facts/tasks.ts";
-import { versionKey } from "../../../src/core/model/world.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { checkGatewayIsNotNeeded } from "#core/commands/edge-settings.ts";
+import { runJob, setJobSuspended } from "#core/commands/jobs.ts";
+import { confirmDead, removeNode, updateNode } from "#core/commands/nodes.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { rollbackService, scaleService, updateService } from "#core/commands/services.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Change, Service } from "#core/model/records.ts";
+import { isJobMode, type ServiceSpec, type StackSpec } from "#core/model/service-spec.ts";
+import { hasReleasedResources } from "#core/facts/tasks.ts";
+import { versionKey } from "#core/model/world.ts";
 import type { EngineChecks } from "../checks/engine-checks.ts";
 import type { HistoryChecks } from "../checks/history-checks.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
@@ -22,7 +22,7 @@ import type { Host } from "../world/host.ts";
 import { setGpusAction, randomPlacementAction, type UserAction, withRandomResources } from "./placement-actions.ts";
 import { randomRolloutRequest } from "./rollouts.ts";
 import { isWorkingImage, type ServiceGenerator } from "./services.ts";
-import { nodesWith } from "../../../src/core/facts/copies.ts";
+import { nodesWith } from "#core/facts/copies.ts";
 
 const MAX_STACKS = 3;
 /** A drained node is removed after this time if it is empty by then. */

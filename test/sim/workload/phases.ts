@@ -1,7 +1,7 @@
 // Classifies the cluster's current activity into phases, to count which faults occurred in which phase.
 
-import type { Task } from "../../../src/core/model/records.ts";
-import type { State } from "../../../src/core/model/world.ts";
+import type { Task } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
 
 export const PHASES = [
   "idle",

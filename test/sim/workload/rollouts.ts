@@ -1,11 +1,11 @@
 // Generates random canary and blue-green policies, and user requests to running rollouts, including badly timed ones.
 
-import type { Command } from "../../../src/core/commands/command.ts";
-import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../../../src/core/commands/rollouts.ts";
-import type { Rollout } from "../../../src/core/model/rollout.ts";
-import type { ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
-import type { UpdatePolicy, UpdateStrategy } from "../../../src/core/model/update-policy.ts";
-import type { State } from "../../../src/core/model/world.ts";
+import type { Command } from "#core/commands/command.ts";
+import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "#core/commands/rollouts.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import type { ServiceMode, TaskTemplate } from "#core/model/service-spec.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import type { State } from "#core/model/world.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 
 /**

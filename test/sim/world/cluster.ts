@@ -1,13 +1,13 @@
 // Builds a simulated cluster in virtual time: one coordinator machine or a pair of them, and hosts that have already joined.
 
-import { FIRST_PROTOCOL } from "../../../src/core/model/features.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { Change } from "../../../src/core/model/records.ts";
-import { parseCidr } from "../../../src/core/model/ip-address.ts";
-import { meshAddress, nextSubnet } from "../../../src/core/model/subnets.ts";
-import { applyChanges, type State } from "../../../src/core/model/world.ts";
-import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { buildMeshSection } from "../../../src/core/routes/cluster-routes.ts";
+import { FIRST_PROTOCOL } from "#core/model/features.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Change } from "#core/model/records.ts";
+import { parseCidr } from "#core/model/ip-address.ts";
+import { meshAddress, nextSubnet } from "#core/model/subnets.ts";
+import { applyChanges, type State } from "#core/model/world.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { buildMeshSection } from "#core/routes/cluster-routes.ts";
 import { publicNameOf, SiteNetwork } from "../sites/site-network.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, publicKey } from "../fakes/trust.ts";

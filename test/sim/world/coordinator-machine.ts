@@ -1,23 +1,23 @@
 // Simulates the coordinator's machine, which runs the real coordinator on a fake store, clock and network. The
 // coordinator can be killed, lose power and be restarted. In a pair there are two such machines (see pair.ts).
 
-import { assembleCoordinator, initializeState } from "../../../src/coordinator/assemble.ts";
-import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
-import type { Controller, ControllerContext } from "../../../src/coordinator/controllers/controller.ts";
-import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
-import type { AgentAuth } from "../../../src/coordinator/keys/trust.ts";
-import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
-import { PairMember } from "../../../src/coordinator/pair/member.ts";
-import type { Command, CommandContext } from "../../../src/core/commands/command.ts";
-import { gatewaysOf, leaseMsOf } from "../../../src/core/facts/sites.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
-import type { EpochHistory } from "../../../src/core/model/lease.ts";
-import type { IssuerKey, Node } from "../../../src/core/model/records.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { AgentDialer, ControlStream } from "../../../src/ports/node-session.ts";
-import type { AcceptedStream, DialedStream, PairNetwork } from "../../../src/ports/pair.ts";
-import type { Store } from "../../../src/ports/store.ts";
+import { assembleCoordinator, initializeState } from "#coordinator/assemble.ts";
+import type { CommitQueue } from "#coordinator/commit-queue.ts";
+import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
+import { ControllerRunner } from "#coordinator/controllers/runner.ts";
+import type { AgentAuth } from "#coordinator/keys/trust.ts";
+import type { Coordinator } from "#coordinator/coordinator.ts";
+import { PairMember } from "#coordinator/pair/member.ts";
+import type { Command, CommandContext } from "#core/commands/command.ts";
+import { gatewaysOf, leaseMsOf } from "#core/facts/sites.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/model/ids.ts";
+import type { EpochHistory } from "#core/model/lease.ts";
+import type { IssuerKey, Node } from "#core/model/records.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { AgentDialer, ControlStream } from "#ports/node-session.ts";
+import type { AcceptedStream, DialedStream, PairNetwork } from "#ports/pair.ts";
+import type { Store } from "#ports/store.ts";
 import { nextRunTime } from "../fakes/calendar.ts";
 import { Connection } from "../fakes/connection.ts";
 import type { NetworkMachine } from "../fakes/network.ts";

@@ -1,17 +1,17 @@
 // Simulates a primary coordinator and its standby, and the commands that a user runs on them. Each member belongs to a
 // node, but is a machine of its own, so that faults can hit the two separately as well as together.
 
-import { forceTakeover } from "../../../src/coordinator/pair/offline.ts";
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { StoredImage } from "../../../src/core/model/image.ts";
-import { invariant } from "../../../src/core/model/invariant.ts";
-import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import { isPaired, isSameData, isSamePairRecord, MEMBER_FILE } from "../../../src/core/pair/pair-record.ts";
-import type { PairStatus } from "../../../src/core/pair/status.ts";
-import { type StoredVote, VOTES_FILE } from "../../../src/core/pair/vote-store.ts";
-import type { CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
-import type { Commit, LoadedState } from "../../../src/ports/store.ts";
+import { forceTakeover } from "#coordinator/pair/offline.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { StoredImage } from "#core/model/image.ts";
+import { invariant } from "#core/model/invariant.ts";
+import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "#core/model/world.ts";
+import { isPaired, isSameData, isSamePairRecord, MEMBER_FILE } from "#core/pair/pair-record.ts";
+import type { PairStatus } from "#core/pair/status.ts";
+import { type StoredVote, VOTES_FILE } from "#core/pair/vote-store.ts";
+import type { CoordinatorFrame } from "#core/protocol/frames.ts";
+import type { Commit, LoadedState } from "#ports/store.ts";
 import { headOf, SimMemberStore, wipe } from "../fakes/sim-member-store.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
 import { Lifetime } from "../kernel/scheduler.ts";

@@ -1,11 +1,11 @@
 // Holds the state that all parts of a simulation share: time, random numbers, the journal, the network, the programs in
 // images, and observers.
 
-import type { Commit } from "../../../src/ports/store.ts";
-import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
-import { asId, type ClusterId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { AgentFrame, CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
-import type { State } from "../../../src/core/model/world.ts";
+import type { Commit } from "#ports/store.ts";
+import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import { asId, type ClusterId, type NodeId } from "#core/model/ids.ts";
+import type { AgentFrame, CoordinatorFrame } from "#core/protocol/frames.ts";
+import type { State } from "#core/model/world.ts";
 import type { PeerListener } from "../fakes/peer-links.ts";
 import { Network } from "../fakes/network.ts";
 import type { SimContainer, Program } from "../fakes/machine-engine.ts";

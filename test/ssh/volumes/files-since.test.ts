@@ -1,8 +1,8 @@
 // Runs the script that compares a volume's files with an earlier time, on real files.
 
 import { expect, onTestFinished, test } from "vitest";
-import { filesSince } from "../../../src/ssh/volumes/host-volumes.ts";
-import { localHosts, LocalNode } from "../../coordinator/volumes/local-hosts.ts";
+import { filesSince } from "#ssh/volumes/host-volumes.ts";
+import { localHosts, LocalNode } from "#test/coordinator/volumes/local-hosts.ts";
 
 test("a volume's files are compared with an earlier time, and a volume that cannot be read is an error", async () => {
   const host = new LocalNode("n1");

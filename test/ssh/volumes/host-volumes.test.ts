@@ -2,8 +2,8 @@
 // belongs to others.
 
 import { expect, test } from "vitest";
-import type { ExecResult, HostCommands } from "../../../src/ports/host-shell.ts";
-import { continuedOldCopies, deleteVolume, listVolumes, volumeSizes } from "../../../src/ssh/volumes/host-volumes.ts";
+import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
+import { continuedOldCopies, deleteVolume, listVolumes, volumeSizes } from "#ssh/volumes/host-volumes.ts";
 
 /**
  * A fake engine. `volumes` maps each volume to the cluster that created it, and `holders` maps volumes to the

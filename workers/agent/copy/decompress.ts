@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { pipeline } from "node:stream/promises";
-import type { ByteStream } from "../../../src/images/streams.ts";
+import type { ByteStream } from "#images/streams.ts";
 
 /** The first bytes of each format, in hex. */
 const SIGNATURES = { gzip: /^1f8b08/, bzip2: /^425a683.3141/, xz: /^fd377a585a00/, zstd: /^28b52ffd/ };

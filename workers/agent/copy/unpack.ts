@@ -16,8 +16,8 @@ import {
   writeFileSync,
 } from "node:fs";
 import { posix } from "node:path";
-import type { ByteStream } from "../../../src/images/streams.ts";
-import { type TarEntry, tarEntries } from "../../../src/images/tar-entries.ts";
+import type { ByteStream } from "#images/streams.ts";
+import { type TarEntry, tarEntries } from "#images/tar-entries.ts";
 import { type ContainerFile, openFolder, toBytes } from "./container-files.ts";
 import { type Owner, type Permissions, permissionsOf } from "./owners.ts";
 

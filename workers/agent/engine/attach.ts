@@ -1,11 +1,6 @@
 // Attaches to the input and output of a created container, and then starts it, so that no output is lost.
 
-import {
-  type AttachRequest,
-  type ContainerEngine,
-  EngineError,
-  type ExecSession,
-} from "../../../src/ports/container-engine.ts";
+import { type AttachRequest, type ContainerEngine, EngineError, type ExecSession } from "#ports/container-engine.ts";
 import { forwardOutput, socketControls, openUpgradedConnection, waitForClose } from "./exec.ts";
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 

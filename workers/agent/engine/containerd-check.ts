@@ -6,8 +6,8 @@
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { basename, isAbsolute } from "node:path";
-import { readTextOrEmpty } from "../../../src/disk/read-file.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
+import { EngineError } from "#ports/container-engine.ts";
 
 /**
  * The HTTP/2 client preface and an empty SETTINGS frame. A gRPC server answers with its own settings. Each check uses a

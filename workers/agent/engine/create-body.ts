@@ -2,7 +2,7 @@
 // support: it would silently ignore them, so they must be rejected first. Docker's own restart policy is always off,
 // and an init process is added only on request. Has no side effects, so tests see exactly what is sent.
 
-import { invariant } from "../../../src/core/model/invariant.ts";
+import { invariant } from "#core/model/invariant.ts";
 import type {
   BindMount,
   ConfigMount,
@@ -11,10 +11,10 @@ import type {
   SecretMount,
   TmpfsMount,
   VolumeMount,
-} from "../../../src/core/model/mounts.ts";
-import type { ContainerSpec, HealthTimingField, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { HostPathsByTarget, ContainerRequest } from "../../../src/ports/container-engine.ts";
+} from "#core/model/mounts.ts";
+import type { ContainerSpec, HealthTimingField, ResourceSpec } from "#core/model/service-spec.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { HostPathsByTarget, ContainerRequest } from "#ports/container-engine.ts";
 import { adaptToEngine, type EngineTraits, omitUndefined, runtimeConfig } from "./runtime-config.ts";
 
 /** The default log limit per container: three files of 10 MB. */

@@ -1,9 +1,9 @@
 // Implements the ContainerEngine interface with Docker's HTTP API on its Unix socket. Each method makes one or two API
 // calls and contains no scheduling logic.
 
-import { splitDigest, withTag } from "../../../src/core/model/image.ts";
-import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
+import { splitDigest, withTag } from "#core/model/image.ts";
+import type { ResourceSpec } from "#core/model/service-spec.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
 import {
   type AttachRequest,
   type ContainerEngine,
@@ -23,7 +23,7 @@ import {
   type LogOptions,
   type RegistryLogin,
   type VolumeDriver,
-} from "../../../src/ports/container-engine.ts";
+} from "#ports/container-engine.ts";
 import { startAttached } from "./attach.ts";
 import { ContainerdCheck } from "./containerd-check.ts";
 import {

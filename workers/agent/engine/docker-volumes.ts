@@ -1,7 +1,7 @@
 // Implements the EngineVolumes interface with Docker's HTTP API.
 
-import type { ContainerState, EngineContainer } from "../../../src/ports/container-engine.ts";
-import type { EngineVolume, EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import type { ContainerState, EngineContainer } from "#ports/container-engine.ts";
+import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { ignoreEngineErrors } from "./docker-engine.ts";
 import { EngineHttp } from "./http-client.ts";
 import { type ContainerInspectJson, type ContainerListJson, readListedContainer } from "./wire.ts";

@@ -3,8 +3,8 @@
 
 import { request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
-import { optionalField } from "../../../src/core/model/optional-field.ts";
-import { EngineError, type ExecRequest, type ExecSession } from "../../../src/ports/container-engine.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import { EngineError, type ExecRequest, type ExecSession } from "#ports/container-engine.ts";
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";
 

@@ -12,16 +12,16 @@ import {
   RUNTIME_PATH,
   RUNTIME_SUBCOMMAND,
   RUNTIME_VARIABLES,
-} from "../../../src/core/model/function.ts";
-import type { BindMount } from "../../../src/core/model/mounts.ts";
-import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
+} from "#core/model/function.ts";
+import type { BindMount } from "#core/model/mounts.ts";
+import type { ContainerSpec } from "#core/model/service-spec.ts";
 import {
   type ContainerRequest,
   type DownloadProgress,
   EngineError,
   type HostPathsByTarget,
   type RegistryLogin,
-} from "../../../src/ports/container-engine.ts";
+} from "#ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
 import { isEmptyFolder } from "../state/disk.ts";
 import { DockerEngine } from "./docker-engine.ts";
@@ -29,7 +29,7 @@ import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
 import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
-import { isProgram } from "../../../src/core/model/program.ts";
+import { isProgram } from "#core/model/program.ts";
 
 const NOBODY = 65_534;
 /** The libraries that prebuilt native addons expect on every Linux. They are in the same folder as the C library. */

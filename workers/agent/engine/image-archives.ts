@@ -1,7 +1,7 @@
 // Imports and exports images as tar archives, like `docker load` and `docker save`.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import { bodyOf, type EngineHttp } from "./http-client.ts";
 import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 

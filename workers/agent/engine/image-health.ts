@@ -1,9 +1,9 @@
 // Keeps the HEALTHCHECK of an image from running more often than a Compose file could ask for. Docker runs each check
 // outside the container's CPU limit, so an image could otherwise keep the node's Docker busy. Pure.
 
-import { MIN_HEALTH_DURATION_MS } from "../../../src/contract/constants.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { EngineImage } from "../../../src/ports/container-engine.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { EngineImage } from "#ports/container-engine.ts";
 
 /** Returns the task with an override for each interval of the image that is too short, unless the task has its own. */
 export function withMinimumIntervals(task: TaskAssignment, intervals: EngineImage["healthIntervals"]): TaskAssignment {

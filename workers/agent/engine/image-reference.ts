@@ -1,8 +1,8 @@
 // Parses image references into repository and tag, and builds the authentication header for Docker's pull
 // API.
 
-import { registryOf } from "../../../src/core/model/registry-key.ts";
-import type { RegistryLogin } from "../../../src/ports/container-engine.ts";
+import { registryOf } from "#core/model/registry-key.ts";
+import type { RegistryLogin } from "#ports/container-engine.ts";
 
 /**
  * Returns the value of the X-Registry-Auth header. Docker requires padded base64url, and silently pulls without a login

@@ -4,14 +4,9 @@
 
 import { readdir } from "node:fs/promises";
 import { posix } from "node:path";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import {
-  IMAGE_VOLUME_PREFIX,
-  isImageVolumeName,
-  MAX_IMAGE_VOLUMES,
-  type VolumeMount,
-} from "../../../src/core/model/mounts.ts";
-import { type ContainerRequest, EngineError } from "../../../src/ports/container-engine.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { IMAGE_VOLUME_PREFIX, isImageVolumeName, MAX_IMAGE_VOLUMES, type VolumeMount } from "#core/model/mounts.ts";
+import { type ContainerRequest, EngineError } from "#ports/container-engine.ts";
 import type { ContainerInspectJson } from "./wire.ts";
 import { hasValidHistoryFile } from "../volumes/has-history.ts";
 

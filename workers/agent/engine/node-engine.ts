@@ -1,8 +1,8 @@
 // The engine that the agent uses. It passes the calls of the TaskDriver interface to systemd for programs, and
 // everything else to Docker.
 
-import { isProgram } from "../../../src/core/model/program.ts";
-import type { EngineContainer, ExecSession, TaskDriver } from "../../../src/ports/container-engine.ts";
+import { isProgram } from "#core/model/program.ts";
+import type { EngineContainer, ExecSession, TaskDriver } from "#ports/container-engine.ts";
 import { isHolder } from "../host/program-names.ts";
 import { SystemdDriver, type SystemdDriverContext } from "../program/systemd-driver.ts";
 import { FunctionEngine } from "./function-engine.ts";

@@ -1,6 +1,6 @@
 // Finds the containers behind the ports on which Docker listens, so that an error names them instead of docker-proxy.
 
-import type { CurrentListener, Listener } from "../../../src/core/model/records.ts";
+import type { CurrentListener, Listener } from "#core/model/records.ts";
 import { EngineHttp } from "./http-client.ts";
 import { type ContainerListJson, readListedContainer } from "./wire.ts";
 

@@ -1,7 +1,7 @@
 // Classifies the error of an image pull: image not found, access denied, or registry temporarily unavailable. The
 // messages are those of Docker 20.10 to 29, with both the classic and the containerd image store.
 
-import type { EngineErrorKind } from "../../../src/ports/container-engine.ts";
+import type { EngineErrorKind } from "#ports/container-engine.ts";
 
 /**
  * Patterns that classify pull errors. The first match wins. A private registry denies access even if the image does not

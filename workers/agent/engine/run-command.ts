@@ -1,8 +1,8 @@
 // Captures a limited amount of container output: the output of a probe or hook, or the last log lines of a failed
 // container. Docker cannot kill an exec, so a timed-out command keeps running until its container stops.
 
-import type { Clock } from "../../../src/ports/clock.ts";
-import { type ContainerEngine, EngineError, type ExecRequest } from "../../../src/ports/container-engine.ts";
+import type { Clock } from "#ports/clock.ts";
+import { type ContainerEngine, EngineError, type ExecRequest } from "#ports/container-engine.ts";
 
 export type ContainerCommandResult = {
   /** Undefined if the command timed out. */

@@ -3,7 +3,7 @@
 // empty folder if a secret's file is missing.
 
 import { existsSync } from "node:fs";
-import { type HostPathsByTarget, EngineError } from "../../../src/ports/container-engine.ts";
+import { type HostPathsByTarget, EngineError } from "#ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
 
 /** Returns whether SELinux is enabled and its policy confines containers. */

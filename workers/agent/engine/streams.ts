@@ -2,7 +2,7 @@
 // without a terminal are frames: [1 byte stream][3 bytes 0][4 bytes length, big endian][payload]. With a terminal, the
 // output is raw and counts as stdout.
 
-import { EngineError, type EngineErrorKind, type LogChunk } from "../../../src/ports/container-engine.ts";
+import { EngineError, type EngineErrorKind, type LogChunk } from "#ports/container-engine.ts";
 
 const HEADER_BYTES = 8;
 /** The stream type of Docker's own errors, for example about damaged logs. */

@@ -3,9 +3,9 @@
 
 import { constants } from "node:fs";
 import { lstat, mkdir, open } from "node:fs/promises";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { Mount } from "../../../src/core/model/mounts.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { Mount } from "#core/model/mounts.ts";
+import { EngineError } from "#ports/container-engine.ts";
 
 /** The whole volume is mounted below this path too. Otherwise Docker would take it for unused, and might prune it. */
 const WHOLE_VOLUMES = "/.davit-volumes";

@@ -1,9 +1,9 @@
 // Defines the fields of Docker's API responses that the agent reads, and converts them to the types of the
 // ContainerEngine interface.
 
-import { parsePort } from "../../../src/core/facts/ports.ts";
+import { parsePort } from "#core/facts/ports.ts";
 import { posix } from "node:path";
-import { optionalField } from "../../../src/core/model/optional-field.ts";
+import { optionalField } from "#core/model/optional-field.ts";
 import type {
   ContainerState,
   EngineContainer,
@@ -11,10 +11,10 @@ import type {
   EngineImage,
   NetworkMember,
   RegistrySettings,
-} from "../../../src/ports/container-engine.ts";
+} from "#ports/container-engine.ts";
 import { NANOS_PER_MS } from "./create-body.ts";
 import { withoutBlankedLabels } from "./image-labels.ts";
-import { isImageVolumeName } from "../../../src/core/model/mounts.ts";
+import { isImageVolumeName } from "#core/model/mounts.ts";
 
 export type ContainerListJson = {
   readonly Id: string;

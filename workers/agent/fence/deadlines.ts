@@ -2,7 +2,7 @@
 // a script on the host, kills a task at its deadline. Also formats and parses the deadline file that the watchdog
 // reads. Has no side effects.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 
 /** Milliseconds since boot, by task ID. A task without a deadline must not run. */
 export type Deadlines = ReadonlyMap<string, number>;

@@ -3,13 +3,13 @@
 // stop it. The agent keeps the deadlines current. The agent also creates a cgroup for each such task before the
 // container exists, and removes the cgroup afterwards.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { NodeStatus } from "../../../src/core/model/records.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { NodeStatus } from "#core/model/records.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { formatDeadlines, nextDeadlines, parseDeadlines } from "./deadlines.ts";
 import { WATCHDOG_FILES } from "./units.ts";

@@ -2,7 +2,7 @@
 // versions of each bundle in memory.
 
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
-import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "../../../src/core/model/function.ts";
+import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "#core/model/function.ts";
 
 export type CallContext = {
   readonly waitUntil: (promise: unknown) => void;

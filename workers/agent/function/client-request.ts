@@ -2,7 +2,7 @@
 // connection, so the function's server would otherwise see an http: URL and the address of a node.
 
 import { isIP, isIPv4 } from "node:net";
-import { contains, parseCidr, parseIpv4 } from "../../../src/core/model/ip-address.ts";
+import { contains, parseCidr, parseIpv4 } from "#core/model/ip-address.ts";
 
 /** Maps each rebuilt request to the original one, because Bun's server methods accept only the original. */
 const originalRequests = new WeakMap<Request, Request>();

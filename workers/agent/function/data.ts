@@ -5,13 +5,13 @@
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { reasonOf } from "../../../src/core/model/errors.ts";
+import { reasonOf } from "#core/model/errors.ts";
 import {
   FILE_VARIABLES,
   SNAPSHOT_ARGUMENTS,
   SNAPSHOT_FOLDER,
   UNFINISHED_SNAPSHOT_FOLDER,
-} from "../../../src/core/model/function-files.ts";
+} from "#core/model/function-files.ts";
 
 const SQLITE_HEADER = "SQLite format 3\0";
 /** This byte of the header is 2 if the database has a write-ahead log. */

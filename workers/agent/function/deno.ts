@@ -3,7 +3,7 @@
 
 import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import type { DENO_MEMBERS } from "../../../src/core/model/function.ts";
+import type { DENO_MEMBERS } from "#core/model/function.ts";
 
 type Address = { readonly transport: "tcp"; readonly hostname: string; readonly port: number };
 type Handler = (request: Request, info: { readonly remoteAddr: Address }) => Response | Promise<Response>;

@@ -1,7 +1,7 @@
 // Listens on a serverless function's port for a program whose handlers take a Request: exported ones, or those of a
 // server that the program started with Bun.serve or Deno.serve.
 
-import { HTTP_METHODS } from "../../../src/core/model/function.ts";
+import { HTTP_METHODS } from "#core/model/function.ts";
 import type { FetchHandler, Handlers } from "./bundle.ts";
 import { clientAddressOf, isRead, originalRequestOf } from "./client-request.ts";
 import { type Answer, createHandler, type HandlerInput } from "./handler.ts";

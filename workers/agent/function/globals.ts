@@ -1,7 +1,7 @@
 // Adapts global objects before a serverless function loads, so that code for other runtimes works as it does there.
 
 import { readdirSync, readFileSync } from "node:fs";
-import { RUNTIME_GLOBAL, type WorkerSettings } from "../../../src/core/model/function.ts";
+import { RUNTIME_GLOBAL, type WorkerSettings } from "#core/model/function.ts";
 import type { CallContext } from "./bundle.ts";
 import { DENO } from "./deno.ts";
 import { overrideProperties } from "./own-servers.ts";

@@ -8,7 +8,7 @@ import {
   FUNCTION_PORT,
   RUNTIME_VARIABLES,
   type WorkerSettings,
-} from "../../../src/core/model/function.ts";
+} from "#core/model/function.ts";
 import { type Handlers, loadBundle, type ModuleExports, unpackBundle } from "./bundle.ts";
 import { runSnapshotCommand } from "./data.ts";
 import { SERVING_FOREVER_EVENT } from "./deno.ts";

@@ -3,7 +3,7 @@
 // to the handlers of one of these servers. All HTTP servers start through Bun.serve, also those of node:http.
 
 import type { Server as NodeServer } from "node:http";
-import { FUNCTION_PORT } from "../../../src/core/model/function.ts";
+import { FUNCTION_PORT } from "#core/model/function.ts";
 import type { Handlers } from "./bundle.ts";
 import type { LogError } from "./handler.ts";
 

@@ -2,7 +2,7 @@
 // each export them in their own way, and frameworks for Node.js export an app.
 
 import type { RequestListener, Server } from "node:http";
-import { HTTP_METHODS } from "../../../src/core/model/function.ts";
+import { HTTP_METHODS } from "#core/model/function.ts";
 import type { CallContext, FetchHandler, Handlers, ModuleExports } from "./bundle.ts";
 
 /** What a program for node:http exports. */

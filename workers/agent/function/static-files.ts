@@ -15,7 +15,7 @@ import {
   type Redirect,
   REDIRECT_STATUSES,
   type RedirectRule,
-} from "../../../src/core/model/site-rules.ts";
+} from "#core/model/site-rules.ts";
 import { isRead } from "./client-request.ts";
 import { findImmutable } from "./hashed-names.ts";
 

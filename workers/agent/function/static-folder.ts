@@ -1,7 +1,7 @@
 // Opens a function's assets, for the runtime's server and for the program.
 
 import { join } from "node:path";
-import { FILE_VARIABLES } from "../../../src/core/model/function-files.ts";
+import { FILE_VARIABLES } from "#core/model/function-files.ts";
 import { listFiles, StaticFiles } from "./static-files.ts";
 
 export type Variables = Readonly<Record<string, string | undefined>>;

@@ -2,13 +2,8 @@
 // its container stops. While background work runs, a marker file tells the agent that the function is not idle.
 
 import { rmSync, writeFileSync } from "node:fs";
-import {
-  BACKGROUND_WORK_FILE,
-  FUNCTION_IMAGE,
-  RUNTIME_VARIABLES,
-  stopTimeoutMs,
-} from "../../../src/core/model/function.ts";
-import { DEFAULT_STOP_GRACE_MS } from "../../../src/core/model/service-spec.ts";
+import { BACKGROUND_WORK_FILE, FUNCTION_IMAGE, RUNTIME_VARIABLES, stopTimeoutMs } from "#core/model/function.ts";
+import { DEFAULT_STOP_GRACE_MS } from "#core/model/service-spec.ts";
 import type { FunctionServer, ServerInput } from "./fetch-server.ts";
 import { BackgroundTasks, type LogError } from "./handler.ts";
 

@@ -1,7 +1,7 @@
 // Manages the memory that a serverless function's thread shares with its watchdog thread: a heartbeat counter, and the
 // clients that wait for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
-import { parseIpv4 } from "../../../src/core/model/ip-address.ts";
+import { parseIpv4 } from "#core/model/ip-address.ts";
 
 /** `loadTimeoutMs` is the time limit for the function's top-level code. */
 export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadTimeoutMs: number };

@@ -24,13 +24,8 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import {
-  DATA_LINK,
-  FILE_VARIABLES,
-  PACKAGES_FOLDER,
-  WORKING_DIRECTORY,
-} from "../../../src/core/model/function-files.ts";
-import { RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
+import { DATA_LINK, FILE_VARIABLES, PACKAGES_FOLDER, WORKING_DIRECTORY } from "#core/model/function-files.ts";
+import { RUNTIME_VARIABLES } from "#core/model/function.ts";
 import { openData } from "./data.ts";
 import type { LogError } from "./handler.ts";
 import type { Variables } from "./static-folder.ts";

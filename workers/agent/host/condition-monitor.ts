@@ -2,11 +2,11 @@
 // called a condition. The results become part of the node's report to the coordinator. The `engine` condition is
 // checked elsewhere, in tasks/engine-outage.ts.
 
-import { type ConditionState, observeCondition } from "../../../src/core/model/condition-state.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { ConditionName } from "../../../src/core/model/node-conditions.ts";
-import type { Welcome } from "../../../src/core/protocol/frames.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import { type ConditionState, observeCondition } from "#core/model/condition-state.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { ConditionName } from "#core/model/node-conditions.ts";
+import type { Welcome } from "#core/protocol/frames.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
 import type { NetworkStages } from "../network/network-driver.ts";
 import { diskPressure, type HostResources, memoryPressure } from "./resource-pressure.ts";
 

@@ -1,12 +1,12 @@
 // Recovers from a full disk once there is free space again. It starts Docker if its systemd unit has failed, and
 // recreates the files with which the agent reserves disk space.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import { Loop } from "../../../src/ports/loop.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import { Loop } from "#ports/loop.ts";
 import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
-import type { DiskReserve } from "../../../src/disk/reserve.ts";
+import type { DiskReserve } from "#disk/reserve.ts";
 import type { HostResources } from "./resource-pressure.ts";
 
 const CHECK_INTERVAL_MS = 10_000;

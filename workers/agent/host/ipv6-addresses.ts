@@ -2,7 +2,7 @@
 // kernel has no IPv6.
 
 import { readFileSync } from "node:fs";
-import { tryRead } from "../../../src/disk/read-file.ts";
+import { tryRead } from "#disk/read-file.ts";
 
 /** `isReachable`: other machines can use the address, because it is neither loopback nor link-local, and is ready. */
 export type Ipv6Address = { readonly address: string; readonly isReachable: boolean };

@@ -2,9 +2,9 @@
 // its name is needed.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
-import { parsePort, type HostPortBinding, findConflictingBinding } from "../../../src/core/facts/ports.ts";
-import type { Listener } from "../../../src/core/model/records.ts";
-import { tryRead } from "../../../src/disk/read-file.ts";
+import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/facts/ports.ts";
+import type { Listener } from "#core/model/records.ts";
+import { tryRead } from "#disk/read-file.ts";
 
 /** `address` is a dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
 export type ListeningSocket = { readonly port: string; readonly address: string; readonly inode: string };

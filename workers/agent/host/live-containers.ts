@@ -2,7 +2,7 @@
 // cgroup name contains its ID. No process IDs are stored, so PID reuse cannot cause a wrong result.
 
 import { readdirSync } from "node:fs";
-import { readTextOrEmpty } from "../../../src/disk/read-file.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
 
 const CONTAINER_ID_PATTERN = /[0-9a-f]{64}/g;
 /** Position of `num_threads` among the fields of /proc/PID/stat that follow the program's name. */

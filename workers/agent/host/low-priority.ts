@@ -4,8 +4,8 @@
 // systemd scope. The move happens after one second, because moving a short-lived program is not worth the cost.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
 
 const DELAY_MS = 1_000;

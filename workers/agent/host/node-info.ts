@@ -2,10 +2,10 @@
 // The container engine's info is cached and refreshed periodically, so that no session with the coordinator waits for
 // a hanging engine. The other facts are read each time.
 
-import type { Welcome } from "../../../src/core/protocol/frames.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { ContainerEngine, EngineInfo } from "../../../src/ports/container-engine.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import type { Welcome } from "#core/protocol/frames.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ContainerEngine, EngineInfo } from "#ports/container-engine.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
 import { readNetworkMounts } from "./network-mounts.ts";
 

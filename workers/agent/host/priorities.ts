@@ -3,7 +3,7 @@
 // one file name contains the ID of the host's `davit` user. With cgroup v1, only the CPU and disk settings take effect.
 
 import { chmod, mkdir, readFile } from "node:fs/promises";
-import { replaceFile } from "../../../src/disk/replace-file.ts";
+import { replaceFile } from "#disk/replace-file.ts";
 import { WIREGUARD_UNIT_NAME } from "../network/mesh/wireguard-unit.ts";
 import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 

@@ -1,6 +1,6 @@
 // Tells how a program (a task that systemd runs) appears on the host: by its units, and by its holder container.
 
-import type { EngineContainer } from "../../../src/ports/container-engine.ts";
+import type { EngineContainer } from "#ports/container-engine.ts";
 
 export const HOLDER_LABEL = "davit.program";
 

@@ -1,7 +1,7 @@
 // Decides which of the host's listening ports belong to tasks. The node reports all others as taken by other programs,
 // and the coordinator places no task on those. Pure.
 
-import type { TaskId } from "../../../src/core/model/ids.ts";
+import type { TaskId } from "#core/model/ids.ts";
 import { isUp, type ObservedContainer, type TaskRun } from "../plan/types.ts";
 
 /** Returns ports such as "8080/tcp". Docker opens a container's ports well before it reports that the container runs. */

@@ -3,9 +3,9 @@
 // omitted, because a container may exit at any moment.
 
 import { existsSync } from "node:fs";
-import type { Counters } from "../../../src/core/model/usage-counters.ts";
-import { readTextOrEmpty } from "../../../src/disk/read-file.ts";
-import type { EngineContainer } from "../../../src/ports/container-engine.ts";
+import type { Counters } from "#core/model/usage-counters.ts";
+import { readTextOrEmpty } from "#disk/read-file.ts";
+import type { EngineContainer } from "#ports/container-engine.ts";
 import { cpuTimes, memoryUsedBytes } from "./proc.ts";
 
 /** USER_HZ, the unit of /proc/stat on x86_64 and arm64. */

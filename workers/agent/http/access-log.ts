@@ -2,8 +2,8 @@
 // format as a task's log.
 
 import type { ServerResponse } from "node:http";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
 import { readAccessLog } from "../network/ingress/access-log.ts";
 import { startJsonLines, writeWithBackpressure } from "./logs.ts";
 

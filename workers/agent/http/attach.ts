@@ -2,9 +2,9 @@
 // input and output to an upgraded HTTP connection.
 
 import type { Duplex } from "node:stream";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { QueryReader } from "#core/protocol/agent-api.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 

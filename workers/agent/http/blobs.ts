@@ -2,11 +2,11 @@
 // (uploaded folders that tasks mount), and on edge nodes those of images. The coordinator first offers the blobs, and
 // then sends those that the node lacks.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { digestHex } from "../../../src/core/model/image.ts";
-import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
-import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
-import type { OfferBlobsRequest, OfferBlobsResponse } from "../../../src/core/protocol/image-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { digestHex } from "#core/model/image.ts";
+import { MAX_CONFIG_BYTES } from "#core/model/mounts.ts";
+import type { QueryReader } from "#core/protocol/agent-api.ts";
+import type { OfferBlobsRequest, OfferBlobsResponse } from "#core/protocol/image-calls.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { IDLE_TIMEOUT_MS } from "./images.ts";
 
@@ -24,7 +24,7 @@ export async function receiveBlob(
   query: QueryReader<"putBlob">,
   compressed: AsyncIterable<Uint8Array>,
 ): Promise<void> {
-  const { decompressed, limited, withIdleTimeout } = await import("../../../src/images/streams.ts");
+  const { decompressed, limited, withIdleTimeout } = await import("#images/streams.ts");
   const bytes = decompressed(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS));
   const blob = { digest: query.get("digest") ?? "", sizeBytes: Number(query.get("size")) };
   const [folder, image] = [query.get("folder"), query.get("image")];

@@ -4,9 +4,9 @@
 import { once } from "node:events";
 import { createConnection } from "node:net";
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
+import type { QueryReader } from "#core/protocol/agent-api.ts";
 import { socketControls } from "../engine/exec.ts";
 import { addressOf } from "../plan/shared-network.ts";
 import type { HttpHandlerContext } from "./context.ts";

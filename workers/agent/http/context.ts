@@ -1,10 +1,10 @@
 // Defines the dependencies of the request handlers on the agent's HTTP socket. That socket is also called the bulk
 // socket, because it carries large transfers, such as logs and images.
 
-import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts";
-import type { Counters } from "../../../src/core/model/usage-counters.ts";
-import type { AttachedContainers, ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import type { NodeTrafficStats } from "#core/model/traffic-stats.ts";
+import type { Counters } from "#core/model/usage-counters.ts";
+import type { AttachedContainers, ContainerEngine } from "#ports/container-engine.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { DashboardTunnel } from "./dashboard-tunnel.ts";
 import type { NodeFolders } from "../images/node-folders.ts";

@@ -2,9 +2,9 @@
 
 import { readFileSync } from "node:fs";
 import type { Duplex } from "node:stream";
-import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
-import { dockerCopyArgv } from "../../../src/core/protocol/task-streams.ts";
-import { tryRead } from "../../../src/disk/read-file.ts";
+import type { QueryReader } from "#core/protocol/agent-api.ts";
+import { dockerCopyArgv } from "#core/protocol/task-streams.ts";
+import { tryRead } from "#disk/read-file.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { streamProgram } from "./host-stream.ts";
 

@@ -2,15 +2,10 @@
 // size. Outgoing frames carry output and the exit code.
 
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { type QueryReader, UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
-import {
-  EXEC_FRAME,
-  encodeExecFrame,
-  type ExecFrame,
-  ExecFrameDecoder,
-} from "../../../src/core/protocol/exec-frames.ts";
-import { EngineError, type ExecRequest, type ExecSession } from "../../../src/ports/container-engine.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
+import { EXEC_FRAME, encodeExecFrame, type ExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
+import { EngineError, type ExecRequest, type ExecSession } from "#ports/container-engine.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { functionAssignmentOf } from "./logs.ts";
 

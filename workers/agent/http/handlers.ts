@@ -9,7 +9,7 @@ import type {
   AgentResponse,
   EndpointWithFormat,
   QueryReader,
-} from "../../../src/core/protocol/agent-api.ts";
+} from "#core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { withContainerNames } from "../engine/port-containers.ts";
 import { sendAccessLog } from "./access-log.ts";

@@ -4,8 +4,8 @@
 
 import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
-import { type HostStreamExit, type QueryReader, UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
-import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
+import { type HostStreamExit, type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
+import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
 import { readArgv } from "./exec.ts";
 

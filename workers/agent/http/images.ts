@@ -8,10 +8,10 @@ import type {
   InspectImageResponse,
   ResolveImageRequest,
   ResolveImageResponse,
-} from "../../../src/core/protocol/image-calls.ts";
+} from "#core/protocol/image-calls.ts";
 import { repositoryPathOf } from "../engine/image-reference.ts";
 import type { HttpHandlerContext } from "./context.ts";
-import { registryOf } from "../../../src/core/model/registry-key.ts";
+import { registryOf } from "#core/model/registry-key.ts";
 
 /**
  * How long an image upload may go without new data. After this time, the agent assumes that the coordinator has
@@ -25,7 +25,7 @@ export async function loadImage(
   reference: string,
   compressed: AsyncIterable<Uint8Array>,
 ): Promise<void> {
-  const { decompressed: decompress, withIdleTimeout } = await import("../../../src/images/streams.ts");
+  const { decompressed: decompress, withIdleTimeout } = await import("#images/streams.ts");
   await images.load(reference, decompress(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS)));
 }
 

@@ -1,6 +1,6 @@
 // Splits chunks of container output into lines, and separates Docker's timestamp prefix from the text of each line.
 
-import type { LogChunk } from "../../../src/ports/container-engine.ts";
+import type { LogChunk } from "#ports/container-engine.ts";
 
 export type LogLine = { readonly stream: "stdout" | "stderr"; readonly at: string; readonly text: string };
 

@@ -5,15 +5,15 @@
 import { once } from "node:events";
 import type { ServerResponse } from "node:http";
 import { text as readText } from "node:stream/consumers";
-import { MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "../../../src/core/logs/line-filter.ts";
-import { asId } from "../../../src/core/model/ids.ts";
+import { MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
+import { asId } from "#core/model/ids.ts";
 import {
   type ListLogsRequest,
   type ListLogsResponse,
   logKey,
   type ReadLogsMessage,
   type ReadLogsRequest,
-} from "../../../src/core/protocol/log-calls.ts";
+} from "#core/protocol/log-calls.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { listArchive, logMetadataOf } from "../logs/archive-files.ts";
 import { containerLogSource } from "../logs/container-source.ts";

@@ -4,12 +4,12 @@
 // saved logs of removed containers.
 
 import type { ServerResponse } from "node:http";
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { isServerlessFunction } from "../../../src/core/model/function.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
+import { asId } from "#core/model/ids.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import { oomKillLine } from "../logs/container-source.ts";
 import { attemptOf } from "../plan/types.ts";
 import type { ObservedContainer } from "../plan/types.ts";

@@ -1,8 +1,8 @@
 // Measures the network path from this node to another node (a peer), at the coordinator's request.
 
-import type { PeerMeasurement } from "../../../src/core/mesh/evaluate-peer.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { QueryReader } from "#core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { measurePeer } from "../network/check/measure.ts";
 import { meshOf } from "../network/network-view.ts";

@@ -5,9 +5,9 @@
 import { rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { AGENT_ROUTES, type AgentScope, EXEC_PROTOCOL, matchAgentRoute } from "../../../src/core/protocol/agent-api.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { AGENT_ROUTES, type AgentScope, EXEC_PROTOCOL, matchAgentRoute } from "#core/protocol/agent-api.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import { checkRequestToken } from "../session/check-token.ts";
 import { grantGroupAccess } from "../session/control-server.ts";
 import type { HttpHandlerContext } from "./context.ts";

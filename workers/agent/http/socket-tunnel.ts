@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { createServer } from "node:net";
 import type { Duplex } from "node:stream";
-import { UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
-import { Tunnel } from "../../../src/core/protocol/tunnel.ts";
+import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
+import { Tunnel } from "#core/protocol/tunnel.ts";
 import { grantGroupAccess } from "../session/control-server.ts";
 
 export class SocketTunnel {

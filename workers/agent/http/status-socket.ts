@@ -3,14 +3,14 @@
 
 import { chmodSync, rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
-import { edgeSiteOf, gatewaysFor } from "../../../src/core/mesh/paths.ts";
-import { CONDITION_NAMES, describeCondition } from "../../../src/core/model/node-conditions.ts";
+import { edgeSiteOf, gatewaysFor } from "#core/mesh/paths.ts";
+import { CONDITION_NAMES, describeCondition } from "#core/model/node-conditions.ts";
 import {
   type LocalStatus,
   STATUS_SOCKET_NAME,
   USE_VOLUME_SOCKET_NAME,
   type WaitingVolume,
-} from "../../../src/core/protocol/local-status.ts";
+} from "#core/protocol/local-status.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { answersDirectly } from "../network/check/measure.ts";
 import { meshOf } from "../network/network-view.ts";

@@ -2,15 +2,15 @@
 // itself, without a registry. The node does not listen for image requests from peers until it has such an image, so no
 // extra port is opened if the feature is unused.
 
-import { nodesInSiteOf } from "../../../src/core/mesh/paths.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { storedFoldersOf } from "../../../src/core/model/stored-folder.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Hasher } from "../../../src/ports/hasher.ts";
-import { PEER_IMAGE_PORT } from "../../../src/core/protocol/image-calls.ts";
-import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
-import { Loop } from "../../../src/ports/loop.ts";
+import { nodesInSiteOf } from "#core/mesh/paths.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { MeshNode } from "#core/model/routes.ts";
+import { storedFoldersOf } from "#core/model/stored-folder.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Hasher } from "#ports/hasher.ts";
+import { PEER_IMAGE_PORT } from "#core/protocol/image-calls.ts";
+import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
+import { Loop } from "#ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { meshOf } from "../network/network-view.ts";
 import { NodeFolders } from "./node-folders.ts";

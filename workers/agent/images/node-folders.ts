@@ -4,12 +4,12 @@
 
 import { mkdir, readdir, readFile, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError, DiskFullError, reasonOf } from "../../../src/core/model/errors.ts";
-import { type ImageBlob, shortReference } from "../../../src/core/model/image.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import type { OfferBlobsResponse } from "../../../src/core/protocol/image-calls.ts";
-import type { BlobStore } from "../../../src/images/blob-store.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
+import { type ImageBlob, shortReference } from "#core/model/image.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { OfferBlobsResponse } from "#core/protocol/image-calls.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import type { Clock } from "#ports/clock.ts";
 import { writeDurably } from "../state/disk.ts";
 import { syncDirectory } from "../state/write-folder.ts";
 
@@ -202,7 +202,7 @@ export class NodeFolders {
 
   /** Loaded on demand, so that the agent of a node without stored folders stays small. */
   #openStore(): Promise<BlobStore> {
-    this.#store ??= import("../../../src/images/blob-store.ts").then(
+    this.#store ??= import("#images/blob-store.ts").then(
       (module) => new module.BlobStore(join(this.#input.directory, "layers")),
     );
     return this.#store;

@@ -2,22 +2,22 @@
 // them only in the container engine. A task waits until the coordinator has sent its image. If the coordinator is
 // disconnected or lacks the image, the node fetches the image from other nodes (peers).
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { isClusterImage, shortReference } from "../../../src/core/model/image.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { isClusterImage, shortReference } from "#core/model/image.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,
   PruneImagesRequest,
   CheckImageResponse,
-} from "../../../src/core/protocol/image-calls.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
+} from "#core/protocol/image-calls.ts";
+import type { Clock } from "#ports/clock.ts";
 import {
   type ContainerEngine,
   type DownloadProgress,
   EngineError,
   type ImageArchives,
-} from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
+} from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
 
 const POLL_INTERVAL_MS = 3_000;
 /**

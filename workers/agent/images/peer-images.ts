@@ -3,15 +3,15 @@
 // the client checks the image against the digest in its reference, and gives the engine a rewritten archive with only
 // that image.
 
-import { checkClaims } from "../../../src/auth/claims.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { isImageName } from "../../../src/core/model/image-name.ts";
-import { isClusterImage, referenceHasDigest } from "../../../src/core/model/image.ts";
-import type { MeshNode } from "../../../src/core/model/routes.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { Signer, Verifier } from "../../../src/ports/signer.ts";
+import { checkClaims } from "#auth/claims.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { isImageName } from "#core/model/image-name.ts";
+import { isClusterImage, referenceHasDigest } from "#core/model/image.ts";
+import type { MeshNode } from "#core/model/routes.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
+import type { Signer, Verifier } from "#ports/signer.ts";
 
 const SCOPE = "peer:images";
 const CHALLENGE_HEADER = "davit-challenge";
@@ -89,9 +89,9 @@ export class PeerImageTransfer {
     const { clock, downloadDir } = this.#input;
     // imported on demand, because few agents ever need these modules
     const [{ readArchive }, { manifestDigest, writeArchive }, { withIdleTimeout }] = await Promise.all([
-      import("../../../src/images/read-archive.ts"),
-      import("../../../src/images/write-archive.ts"),
-      import("../../../src/images/streams.ts"),
+      import("#images/read-archive.ts"),
+      import("#images/write-archive.ts"),
+      import("#images/streams.ts"),
     ]);
     const abortController = new AbortController();
     try {

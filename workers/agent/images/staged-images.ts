@@ -2,13 +2,13 @@
 // their images this way, because the transfer continues after a cut or a reboot. The layers are deleted once loaded.
 
 import { existsSync } from "node:fs";
-import { DiskFullError } from "../../../src/core/model/errors.ts";
-import { blobsOf, type ImageBlob } from "../../../src/core/model/image.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import type { OfferBlobsResponse, OfferImageRequest } from "../../../src/core/protocol/image-calls.ts";
-import type { BlobStore } from "../../../src/images/blob-store.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { DownloadProgress } from "../../../src/ports/container-engine.ts";
+import { DiskFullError } from "#core/model/errors.ts";
+import { blobsOf, type ImageBlob } from "#core/model/image.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { OfferBlobsResponse, OfferImageRequest } from "#core/protocol/image-calls.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { DownloadProgress } from "#ports/container-engine.ts";
 import type { NodeImages } from "./node-images.ts";
 
 export class StagedImages {
@@ -40,7 +40,7 @@ export class StagedImages {
         return { missing };
       }
       this.#progressByImage.delete(reference);
-      const { writeArchive } = await import("../../../src/images/write-archive.ts");
+      const { writeArchive } = await import("#images/write-archive.ts");
       await this.#images.load(reference, writeArchive(reference, content, store, knownLayers));
       for (const digest of digests) await store.discard(digest);
       return { missing };
@@ -76,7 +76,7 @@ export class StagedImages {
 
   /** Loaded on demand, so that an agent that needs no store stays small. */
   #openStore(): Promise<BlobStore> {
-    this.#store ??= import("../../../src/images/blob-store.ts").then((module) => new module.BlobStore(this.#directory));
+    this.#store ??= import("#images/blob-store.ts").then((module) => new module.BlobStore(this.#directory));
     return this.#store;
   }
 }

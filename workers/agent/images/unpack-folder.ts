@@ -4,12 +4,12 @@
 
 import { chmod, chown, mkdir, open, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { FOLDER_ROOT } from "../../../src/core/model/folder-contents.ts";
-import type { ImageBlob } from "../../../src/core/model/image.ts";
-import { decodeIndex, MAX_INDEX_BYTES } from "../../../src/core/model/stored-folder.ts";
-import type { BlobStore } from "../../../src/images/blob-store.ts";
-import { forEachConcurrently } from "../../../src/images/streams.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { FOLDER_ROOT } from "#core/model/folder-contents.ts";
+import type { ImageBlob } from "#core/model/image.ts";
+import { decodeIndex, MAX_INDEX_BYTES } from "#core/model/stored-folder.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import { forEachConcurrently } from "#images/streams.ts";
 import { syncDirectory } from "../state/write-folder.ts";
 
 /** The disk commits the syncs of this many files together. */

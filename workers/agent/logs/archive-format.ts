@@ -7,7 +7,7 @@ import { mkdir, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createGzip } from "node:zlib";
-import { type LinePattern, LOG_TIME_LENGTH } from "../../../src/core/logs/line-filter.ts";
+import { type LinePattern, LOG_TIME_LENGTH } from "#core/logs/line-filter.ts";
 import type { LogLine } from "../http/log-lines.ts";
 
 const STREAM_OFFSET = LOG_TIME_LENGTH + 1;

@@ -1,7 +1,7 @@
 // Reads a container's past log lines in batches, with timestamps in the format of the log archive.
 
-import { toLogTime } from "../../../src/core/logs/line-filter.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import { toLogTime } from "#core/logs/line-filter.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
 import { type LogLine, LogLineSplitter } from "../http/log-lines.ts";
 import { openLogFiles, readLogFiles } from "./json-log-files.ts";
 

@@ -1,9 +1,9 @@
 // Collects what is needed to read a container's log. If the OOM killer ended a serverless function, the log gets a
 // last line with that reason, because the function cannot write it.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { isServerlessFunction } from "../../../src/core/model/function.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isServerlessFunction } from "#core/model/function.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { LogLine } from "../http/log-lines.ts";
 import { exitReason } from "../plan/reasons.ts";
 import type { ObservedContainer } from "../plan/types.ts";

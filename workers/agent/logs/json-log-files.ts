@@ -3,7 +3,7 @@
 // {"log":"text\n","stream":"stdout","time":"…"}.
 
 import { type FileHandle, open } from "node:fs/promises";
-import { toLogTime } from "../../../src/core/logs/line-filter.ts";
+import { toLogTime } from "#core/logs/line-filter.ts";
 import { type LogLine, MAX_LINE_CHARS } from "../http/log-lines.ts";
 
 const CHUNK_BYTES = 256 * 1024;

@@ -1,13 +1,13 @@
 // Keeps the logs of removed containers on the node's disk, within the cluster's limits. The code that compresses logs
 // is loaded when the first log is saved, so that an idle agent stays small.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../../../src/core/model/log-retention.ts";
-import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "#core/model/log-retention.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
 import type { ObservedContainer } from "../plan/types.ts";
 import { logMetadataOf } from "./archive-files.ts";
 import { containerLogSource } from "./container-source.ts";

@@ -3,16 +3,11 @@
 // search continues with the other logs.
 
 import { join } from "node:path";
-import { compilePattern, isInTimeRange, type LinePattern } from "../../../src/core/logs/line-filter.ts";
-import { mergeLogs } from "../../../src/core/logs/merge-lines.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import {
-  type AttemptLog,
-  type KeyedLogLine,
-  logKey,
-  type ReadLogsMessage,
-} from "../../../src/core/protocol/log-calls.ts";
-import { type ContainerEngine, EngineError } from "../../../src/ports/container-engine.ts";
+import { compilePattern, isInTimeRange, type LinePattern } from "#core/logs/line-filter.ts";
+import { mergeLogs } from "#core/logs/merge-lines.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { type AttemptLog, type KeyedLogLine, logKey, type ReadLogsMessage } from "#core/protocol/log-calls.ts";
+import { type ContainerEngine, EngineError } from "#ports/container-engine.ts";
 import type { LogLine } from "../http/log-lines.ts";
 import { type ArchivedLog, listArchive } from "./archive-files.ts";
 import { readArchiveFile } from "./archive-format.ts";

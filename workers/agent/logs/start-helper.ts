@@ -2,7 +2,7 @@
 // and a user's pattern can run for hours. In a separate process, the work cannot delay heartbeats and can be killed.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
-import type { AttemptLog, ReadLogsRequest } from "../../../src/core/protocol/log-calls.ts";
+import type { AttemptLog, ReadLogsRequest } from "#core/protocol/log-calls.ts";
 import type { ContainerLogSource } from "./container-lines.ts";
 
 export type HelperOptions = {

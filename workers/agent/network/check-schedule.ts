@@ -1,7 +1,7 @@
 // Decides when a network controller checks again that its settings on the host are intact. Such a check starts about
 // ten programs, which is the largest cost of an idle agent. So checks are rare unless there is a sign of a change.
 
-import { deepEqual } from "../../../src/core/model/canonical.ts";
+import { deepEqual } from "#core/model/canonical.ts";
 
 /** The time between checks if there is no sign of a change. A change that the kernel reports is found sooner. */
 const QUIET_INTERVAL_MS = 300_000;

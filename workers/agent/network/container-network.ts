@@ -2,9 +2,9 @@
 // container's resolv.conf.
 
 import { existsSync, readFileSync } from "node:fs";
-import { tryRead } from "../../../src/disk/read-file.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { ContainerNetwork } from "../../../src/ports/node-network.ts";
+import { tryRead } from "#disk/read-file.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
+import type { ContainerNetwork } from "#ports/node-network.ts";
 import { bridgeOptions } from "../engine/bridge-options.ts";
 import { resolvConfPath } from "./dns/dns-controller.ts";
 import { bridgeMtu } from "./mesh/plan-mesh.ts";

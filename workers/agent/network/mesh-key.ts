@@ -2,9 +2,9 @@
 // stored in a file that only root can read, and never leaves the node. Only the public key is reported.
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { readIfExistsSync } from "../../../src/disk/read-file.ts";
-import { replaceFileSync } from "../../../src/disk/replace-file.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { readIfExistsSync } from "#disk/read-file.ts";
+import { replaceFileSync } from "#disk/replace-file.ts";
 
 const KEY_BYTES = 32;
 /** The bytes that precede the key in the PKCS #8 and SPKI encodings of X25519 (RFC 8410). */

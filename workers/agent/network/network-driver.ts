@@ -5,15 +5,15 @@
 // rules. However, the node reports the routes as applied only after both stages, because until then the proxy may still
 // send requests to a task that was removed from load balancing.
 
-import { backoffMs } from "../../../src/core/model/backoff.ts";
-import { type DocumentVersion, compareDocumentVersions } from "../../../src/core/model/document-version.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { MeshRoutes } from "../../../src/core/model/routes.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import { Loop } from "../../../src/ports/loop.ts";
-import type { NetworkController, NetworkState, NetworkView } from "../../../src/ports/node-network.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import { Loop } from "#ports/loop.ts";
+import type { NetworkController, NetworkState, NetworkView } from "#ports/node-network.ts";
 import { isSameView, tasksWithReadyNetwork } from "./network-view.ts";
 import { mayPostpone } from "./postponed-changes.ts";
 

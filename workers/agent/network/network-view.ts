@@ -1,7 +1,7 @@
 // Builds the network view, the input of the network controllers, from the node's task assignments and its routes (the
 // network configuration from the coordinator). Pure.
 
-import { byName, compareBy } from "../../../src/core/model/compare.ts";
+import { byName, compareBy } from "#core/model/compare.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -12,13 +12,13 @@ import type {
   Routes,
   ServiceRoutes,
   EndpointState,
-} from "../../../src/core/model/routes.ts";
-import { deepEqual } from "../../../src/core/model/canonical.ts";
-import { assertNever } from "../../../src/core/model/invariant.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { MESH_SECTION_KEY } from "../../../src/core/routes/cluster-routes.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
+} from "#core/model/routes.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { assertNever } from "#core/model/invariant.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import { MESH_SECTION_KEY } from "#core/routes/cluster-routes.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 
 /**
  * Builds the view. Returns undefined while the node lacks its assignments or its routes, or while the routes do not

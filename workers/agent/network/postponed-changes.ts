@@ -1,8 +1,8 @@
 // Decides whether a change of the network view may wait for further changes. When many tasks start together, each one
 // that becomes ready would otherwise make every node load new rules, and that slows down the remaining starts. Pure.
 
-import type { Endpoint, ServiceRoutes } from "../../../src/core/model/routes.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
+import type { Endpoint, ServiceRoutes } from "#core/model/routes.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { isSameView } from "./network-view.ts";
 
 /**

@@ -1,8 +1,8 @@
 // Removes davit's network setup from the host when the node leaves its cluster. Every controller is run, even if others
 // fail.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NetworkController } from "../../../src/ports/node-network.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NetworkController } from "#ports/node-network.ts";
 
 /**
  * Calls `remove` on each controller, in reverse order. Prints failures to standard error, and returns the exit code.

@@ -4,7 +4,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import type { Writable } from "node:stream";
-import { DavitError } from "../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 
 export type CommandOptions = {
   /** A string, or a stream of chunks. If the stream fails, the program is killed. */

@@ -1,8 +1,8 @@
 // Keeps connections inside a node's site where that is possible. A link between sites is slow, and may be metered. Pure.
 
-import { edgeSiteOf, nodesInSiteOf } from "../../../src/core/mesh/paths.ts";
-import type { Endpoint, ServiceRoutes } from "../../../src/core/model/routes.ts";
-import type { NetworkView } from "../../../src/ports/node-network.ts";
+import { edgeSiteOf, nodesInSiteOf } from "#core/mesh/paths.ts";
+import type { Endpoint, ServiceRoutes } from "#core/model/routes.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { activeEndpoints } from "./firewall/balance.ts";
 
 /**

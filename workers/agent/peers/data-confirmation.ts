@@ -2,16 +2,16 @@
 // stored assignments, it asks the other agents (peers) whether they know of newer data. It also answers their questions.
 // src/core/volumes/data-wait.ts has the rules.
 
-import type { OtherCopies, TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { type DataHistory, lineagesOf } from "../../../src/core/model/data-history.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { MeshNode } from "../../../src/core/model/routes.ts";
-import type { WaitingVolume } from "../../../src/core/protocol/local-status.ts";
-import { type DataVersion, MAX_PEER_VOLUMES, type PeerDataAnswer } from "../../../src/core/protocol/peer-frames.ts";
-import { type DataWait, dataWaitOf, describeDataWait, mayHaveNewerCopy } from "../../../src/core/volumes/data-wait.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import type { OtherCopies, TaskAssignment } from "#core/model/assignments.ts";
+import { type DataHistory, lineagesOf } from "#core/model/data-history.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { MeshNode } from "#core/model/routes.ts";
+import type { WaitingVolume } from "#core/protocol/local-status.ts";
+import { type DataVersion, MAX_PEER_VOLUMES, type PeerDataAnswer } from "#core/protocol/peer-frames.ts";
+import { type DataWait, dataWaitOf, describeDataWait, mayHaveNewerCopy } from "#core/volumes/data-wait.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";
 
 /** A confirmation from this long before the agent's start still counts, so that a restart of the agent delays nothing. */

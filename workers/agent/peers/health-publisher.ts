@@ -3,10 +3,10 @@
 // between, short heartbeats go to the peers that ask for them, and to older agents. In the protocol, a "speak" frame
 // authenticates this node, "same" is a heartbeat, and "heard" is the peer's acknowledgement.
 
-import { backoffMs } from "../../../src/core/model/backoff.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { MeshNode } from "../../../src/core/model/routes.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { MeshNode } from "#core/model/routes.ts";
 import {
   type DataVersion,
   type PeerDataAnswer,
@@ -14,10 +14,10 @@ import {
   readDataVersions,
   readFlag,
   readTextField,
-} from "../../../src/core/protocol/peer-frames.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { PeerStream } from "../../../src/ports/peer-links.ts";
+} from "#core/protocol/peer-frames.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { PeerStream } from "#ports/peer-links.ts";
 import { HEARTBEAT_INTERVALS } from "./peer-health.ts";
 import { peersToTest } from "./watch-plan.ts";
 

@@ -4,10 +4,10 @@
 // Streams, message sizes and rates are limited, so a compromised peer can do little more than send false reports about
 // its own tasks, or claim to know of newer data while no coordinator is there.
 
-import { checkClaims } from "../../../src/auth/claims.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { asId, isId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { MeshNode } from "../../../src/core/model/routes.ts";
+import { checkClaims } from "#auth/claims.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { asId, isId, type NodeId } from "#core/model/ids.ts";
+import type { MeshNode } from "#core/model/routes.ts";
 import {
   type DataVersion,
   PEER_SCOPE,
@@ -16,11 +16,11 @@ import {
   readDataVersions,
   readFlag,
   readTextField,
-} from "../../../src/core/protocol/peer-frames.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { PeerStream } from "../../../src/ports/peer-links.ts";
-import type { Verifier } from "../../../src/ports/signer.ts";
+} from "#core/protocol/peer-frames.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { PeerStream } from "#ports/peer-links.ts";
+import type { Verifier } from "#ports/signer.ts";
 
 /** Maximum number of streams per peer: one in use, one that replaces it, and two that are half closed. */
 const MAX_STREAMS_PER_PEER = 4;

@@ -4,14 +4,14 @@
 // tasks). Reports and probes determine each endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining).
 // An endpoint's `standing` field is its state in the routes.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "../../../src/core/model/routes.ts";
-import { type DataVersion, PEER_SCOPE } from "../../../src/core/protocol/peer-frames.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { PeerLinks } from "../../../src/ports/peer-links.ts";
-import type { Signer, Verifier } from "../../../src/ports/signer.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "#core/model/routes.ts";
+import { type DataVersion, PEER_SCOPE } from "#core/protocol/peer-frames.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { PeerLinks } from "#ports/peer-links.ts";
+import type { Signer, Verifier } from "#ports/signer.ts";
 import { HealthReceiver, type HealthReceiverContext } from "./health-receiver.ts";
 import { PeerHealth } from "./peer-health.ts";
 import { HealthPublisher, type HealthPublisherContext } from "./health-publisher.ts";

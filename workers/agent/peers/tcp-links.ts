@@ -5,10 +5,10 @@
 import { existsSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import type { Socket, TCPSocketListener } from "bun";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { FrameDecoder } from "../../../src/core/protocol/codec.ts";
-import { MAX_PEER_FRAME_BYTES, PEER_PORT, type PeerFrame } from "../../../src/core/protocol/peer-frames.ts";
-import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { FrameDecoder } from "#core/protocol/codec.ts";
+import { MAX_PEER_FRAME_BYTES, PEER_PORT, type PeerFrame } from "#core/protocol/peer-frames.ts";
+import type { PeerLinks, PeerStream } from "#ports/peer-links.ts";
 import { VXLAN_LINK, WIREGUARD_LINK } from "../network/mesh/names.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;

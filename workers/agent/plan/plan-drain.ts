@@ -3,7 +3,7 @@
 // After heavy traffic, connections that have just closed count as open too (see `ConnectionCounter`). Has no side
 // effects.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**

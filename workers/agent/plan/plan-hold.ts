@@ -1,7 +1,7 @@
 // Keeps a task from starting while the coordinator cannot tell which copy of its data is the newest. Has no side
 // effects.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { ObservedContainer } from "./types.ts";
 
 /**

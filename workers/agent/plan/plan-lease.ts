@@ -2,7 +2,7 @@
 // stopped, even if another operation for the task is in progress. The container is not started if the lease has expired
 // or is about to expire. A lease is a time-limited permission to run, which the coordinator renews. No side effects.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { stopOperation } from "./task-operations.ts";
 import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 

@@ -2,7 +2,7 @@
 // so each task is checked by its process and by its network health check. Checks that need Docker are suspended. Has no
 // side effects.
 
-import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import { networkProbeOf } from "./health.ts";
 import type { PlanInput, ProbeTarget, TaskRun, HealthResult } from "./types.ts";
 

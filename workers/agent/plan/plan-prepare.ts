@@ -2,14 +2,14 @@
 // address, image, volumes, configs and host ports. Returns the operations that inspect or provide them, or the reason
 // why the attempt must wait or is rejected. Has no side effects.
 
-import type { TaskFailureCause } from "../../../src/contract/constants.ts";
-import { parsePort, type HostPortBinding, findConflictingBinding } from "../../../src/core/facts/ports.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { isClusterImage } from "../../../src/core/model/image.ts";
-import type { ConfigMount, Mount } from "../../../src/core/model/mounts.ts";
-import { secretUses } from "../../../src/core/model/secret.ts";
-import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskFailureCause } from "#contract/constants.ts";
+import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/facts/ports.ts";
+import { asId } from "#core/model/ids.ts";
+import { isClusterImage } from "#core/model/image.ts";
+import type { ConfigMount, Mount } from "#core/model/mounts.ts";
+import { secretUses } from "#core/model/secret.ts";
+import type { ContainerSpec } from "#core/model/service-spec.ts";
+import type { VolumeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import { ADDRESS_LABEL, findMain } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";

@@ -1,10 +1,10 @@
 // Builds the messages that explain to users why an attempt (one run of a task's container) ended or could not start.
 
-import { formatBytes } from "../../../src/core/model/format-bytes.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { isProgram } from "../../../src/core/model/program.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { DownloadProgress } from "../../../src/ports/container-engine.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { isProgram } from "#core/model/program.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { DownloadProgress } from "#ports/container-engine.ts";
 import type { DescribePortOwner, ObservedContainer } from "./types.ts";
 
 const SIGNAL_NAMES: Readonly<Record<number, string>> = {

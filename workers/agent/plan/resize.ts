@@ -2,9 +2,9 @@
 // result. In the task's status, `limitsOf` is the spec version whose limits apply, and `unresizedTo` is a version whose
 // limits Docker refused. Has no side effects.
 
-import { canonicalJson } from "../../../src/core/model/canonical.ts";
-import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { canonicalJson } from "#core/model/canonical.ts";
+import type { ResourceSpec } from "#core/model/service-spec.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { advanceRun } from "./transitions.ts";
 import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskResourceKey } from "./types.ts";
 

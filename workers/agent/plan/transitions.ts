@@ -3,11 +3,11 @@
 // record, `failureReason` is the failure for which the container must be stopped, `quickExits` counts consecutive short
 // attempts, and `exhausted` means that no attempt follows. Has no side effects.
 
-import type { TaskFailureCause } from "../../../src/contract/constants.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskState, TaskStatus, DataCheck } from "../../../src/core/model/records.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { stateRank } from "../../../src/core/assignments/merge-status.ts";
+import type { TaskFailureCause } from "#contract/constants.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { TaskState, TaskStatus, DataCheck } from "#core/model/records.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { stateRank } from "#core/assignments/merge-status.ts";
 import { decideRetry, MAX_RETRY_TIMESTAMPS } from "./restart.ts";
 import type { TaskRun } from "./types.ts";
 

@@ -1,19 +1,19 @@
 // Defines the input and output types of the agent's planner. An attempt is one run of a task's container. Inspection
 // results are cached.
 
-import type { TaskFailureCause } from "../../../src/contract/constants.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus, DataCheck } from "../../../src/core/model/records.ts";
-import type { HealthSpec, Hook, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
+import type { TaskFailureCause } from "#contract/constants.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { TaskStatus, DataCheck } from "#core/model/records.ts";
+import type { HealthSpec, Hook, ResourceSpec } from "#core/model/service-spec.ts";
+import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type {
   ContainerRequest,
   DownloadProgress,
   EngineContainer,
   SentSignal,
   VolumeDriver,
-} from "../../../src/ports/container-engine.ts";
-import type { NetworkState } from "../../../src/ports/node-network.ts";
+} from "#ports/container-engine.ts";
+import type { NetworkState } from "#ports/node-network.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
 import type { ListeningSocket } from "../host/listening.ts";

@@ -2,8 +2,8 @@
 // requested driver and options. Without this check, a task would get the storage of the existing volume. Has no side
 // effects.
 
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import type { VolumeDriver } from "../../../src/ports/container-engine.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import type { VolumeDriver } from "#ports/container-engine.ts";
 
 /**
  * Describes the difference with a phrase such as "has the driver nfs instead of local". Returns undefined if a task may

@@ -2,9 +2,9 @@
 // only process is holder.sh. Docker gives it the task's address, ports, volumes and log, and the program's systemd unit
 // uses them. So the agent sees a program as a container. Pure.
 
-import type { Mount } from "../../../src/core/model/mounts.ts";
-import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
+import type { Mount } from "#core/model/mounts.ts";
+import type { ContainerSpec } from "#core/model/service-spec.ts";
+import type { ContainerRequest } from "#ports/container-engine.ts";
 import holderScript from "./holder.sh" with { type: "text" };
 import { HOLDER_LABEL } from "../host/program-names.ts";
 

@@ -1,8 +1,8 @@
 // Decides which files of the host a program sees in its sandbox: programs, libraries and settings, all read-only. The
 // sandbox starts as an empty folder, so data, home folders and the sockets in /run are absent. Pure.
 
-import { isInside, isPlainPath, SANDBOX_HOST_FOLDERS } from "../../../src/core/model/program.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { isInside, isPlainPath, SANDBOX_HOST_FOLDERS } from "#core/model/program.ts";
+import { EngineError } from "#ports/container-engine.ts";
 
 export type HostEntry =
   | { readonly kind: "link"; readonly to: string }

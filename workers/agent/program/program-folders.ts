@@ -4,9 +4,9 @@
 
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
-import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import { replaceFile } from "../../../src/disk/replace-file.ts";
-import type { HostPathsByTarget } from "../../../src/ports/container-engine.ts";
+import type { ContainerSpec, ResourceSpec } from "#core/model/service-spec.ts";
+import { replaceFile } from "#disk/replace-file.ts";
+import type { HostPathsByTarget } from "#ports/container-engine.ts";
 import type { ProgramUnit } from "./units.ts";
 
 type Records = {

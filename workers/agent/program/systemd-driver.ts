@@ -6,8 +6,8 @@
 import { existsSync } from "node:fs";
 import { appendFile, chown, readFile, readlink, stat } from "node:fs/promises";
 import { hostname } from "node:os";
-import { isPlainPath, isSandboxed, isVariableName } from "../../../src/core/model/program.ts";
-import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
+import { isPlainPath, isSandboxed, isVariableName } from "#core/model/program.ts";
+import type { ContainerSpec, ResourceSpec } from "#core/model/service-spec.ts";
 import {
   type ContainerRequest,
   type EngineContainer,
@@ -16,7 +16,7 @@ import {
   type ExecSession,
   type HostPathsByTarget,
   type TaskDriver,
-} from "../../../src/ports/container-engine.ts";
+} from "#ports/container-engine.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
 import { DockerEngine } from "../engine/docker-engine.ts";
 import { findLibraries, giveEmptyVolumesToUser } from "../engine/function-engine.ts";

@@ -2,9 +2,9 @@
 // program and the commands of `exec` are transient units with the same settings. They share one slice, which has the
 // task's limits. Pure.
 
-import { isSandboxed, PROGRAM_FOLDER } from "../../../src/core/model/program.ts";
-import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { ExecRequest } from "../../../src/ports/container-engine.ts";
+import { isSandboxed, PROGRAM_FOLDER } from "#core/model/program.ts";
+import type { ContainerSpec, ResourceSpec } from "#core/model/service-spec.ts";
+import type { ExecRequest } from "#ports/container-engine.ts";
 import { unitNames } from "../host/program-names.ts";
 
 /** A file or folder of the host, and the path at which the program sees it. */

@@ -2,7 +2,7 @@
 // moved or restored volume stays writable. systemd's dynamic users are not suitable: their IDs can differ between
 // nodes, and systemd reuses them.
 
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { EngineError } from "#ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
 
 /** systemd leaves the IDs from here to 2^31 unused. */

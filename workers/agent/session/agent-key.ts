@@ -3,7 +3,7 @@
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, type webcrypto } from "node:crypto";
 import { chmod, open, readFile } from "node:fs/promises";
-import type { Claims, Signer } from "../../../src/ports/signer.ts";
+import type { Claims, Signer } from "#ports/signer.ts";
 
 /** Creates the key file (mode 0600) unless it exists. Returns the public key as JWK JSON. */
 export async function ensureAgentKey(path: string): Promise<string> {

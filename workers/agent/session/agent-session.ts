@@ -3,11 +3,11 @@
 // epoch numbers the starts of the coordinator. State that outlives a session (lease, epoch, assignments) is in
 // SharedSessionState. A newer session closes the older session.
 
-import { deepEqual } from "../../../src/core/model/canonical.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "../../../src/core/model/lease.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { AssignmentsDelta } from "../../../src/core/model/assignments.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "#core/model/lease.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { AssignmentsDelta } from "#core/model/assignments.ts";
 import {
   type AgentFrame,
   type CoordinatorFrame,
@@ -18,8 +18,8 @@ import {
   type RoutesFrame,
   type VoteRequest,
   type Welcome,
-} from "../../../src/core/protocol/frames.ts";
-import type { Timer } from "../../../src/ports/clock.ts";
+} from "#core/protocol/frames.ts";
+import type { Timer } from "#ports/clock.ts";
 import { joinRoutesParts } from "../state/routes-parts.ts";
 import { ConfigFetcher } from "../state/config-fetcher.ts";
 import { checkHandshakeToken } from "./check-token.ts";

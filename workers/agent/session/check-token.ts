@@ -2,10 +2,10 @@
 // node and the required scope. A request token must not have expired according to the coordinator's clock. A handshake
 // token must contain this session's challenge.
 
-import { checkClaims } from "../../../src/auth/claims.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { Epoch } from "../../../src/core/model/lease.ts";
-import type { Claims, Verifier } from "../../../src/ports/signer.ts";
+import { checkClaims } from "#auth/claims.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Epoch } from "#core/model/lease.ts";
+import type { Claims, Verifier } from "#ports/signer.ts";
 import type { CoordinatorClock } from "./issuer.ts";
 
 /** The tolerance for token times. It allows for transit time, and for times being truncated to seconds. */

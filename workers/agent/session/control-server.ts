@@ -3,9 +3,9 @@
 
 import { chmodSync, chownSync, rmSync } from "node:fs";
 import type { Socket, UnixSocketListener } from "bun";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
-import { type CoordinatorFrame, MAX_QUEUED_BYTES } from "../../../src/core/protocol/frames.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
+import { type CoordinatorFrame, MAX_QUEUED_BYTES } from "#core/protocol/frames.ts";
 import type { AgentStream } from "./shared.ts";
 
 /** The limit for concurrent streams: the active one, its successor, and a few that may be dead but not yet closed. */

@@ -3,8 +3,8 @@
 // contains the stored epoch. The new epoch is saved to disk before the agent follows that coordinator's instructions. A
 // coordinator with old data therefore cannot take over the node.
 
-import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { readState } from "../state/read-state.ts";
 

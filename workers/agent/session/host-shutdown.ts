@@ -2,8 +2,8 @@
 // a `shuttingDown` frame. The wait ends when the tasks have moved, when the coordinator is unreachable, or after a
 // timeout.
 
-import type { ShuttingDownFrame } from "../../../src/core/protocol/frames.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
+import type { ShuttingDownFrame } from "#core/protocol/frames.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /**
  * The timeout for the coordinator's first response. If none arrives in time, the coordinator is either stuck or too old

@@ -4,10 +4,10 @@
 // an agent restart but not a reboot. A task that must never run twice also has a task lease, and is stopped when that
 // lease expires.
 
-import { type DocumentVersion, compareDocumentVersions } from "../../../src/core/model/document-version.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";
 
 const LEASE_FILE = "lease.json";

@@ -1,12 +1,12 @@
 // Defines the interfaces between an agent session and its surroundings: the control stream, and the state that all
 // sessions share. AgentCore and the Unix socket adapter implement them, and so can the simulator.
 
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { VoteStore } from "../../../src/core/pair/vote-store.ts";
-import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "../../../src/core/protocol/frames.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { Verifier } from "../../../src/ports/signer.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { VoteStore } from "#core/pair/vote-store.ts";
+import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "#core/protocol/frames.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { Verifier } from "#ports/signer.ts";
 import type { ImagePushStore } from "../state/image-push-store.ts";
 import type { RoutesStore } from "../state/routes-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";

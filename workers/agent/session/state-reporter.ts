@@ -2,10 +2,10 @@
 // containers' environment variables, so it requires a token signed with the cluster's key. The challenge in the token
 // prevents a replay.
 
-import { checkClaims } from "../../../src/auth/claims.ts";
-import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
-import { STORED_STATE_PART_CHARS, type StoredStatePart } from "../../../src/core/protocol/frames.ts";
-import { STATE_REPORT_NAMES } from "../../../src/core/protocol/wire-names.ts";
+import { checkClaims } from "#auth/claims.ts";
+import type { NodeStateReport } from "#core/model/node-state-report.ts";
+import { STORED_STATE_PART_CHARS, type StoredStatePart } from "#core/protocol/frames.ts";
+import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";
 import { hasCoordinator, type SharedSessionState } from "./shared.ts";
 
 /** The kinds of route sections that are omitted, because they contain private keys or ACME challenge responses. */

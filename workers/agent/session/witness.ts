@@ -1,8 +1,8 @@
 // Lets the agent be the witness of a pair (a primary coordinator and its standby). The witness casts the deciding
 // vote on which of the two is the primary. It stores only votes on its disk, and learns nothing about the cluster.
 
-import { checkClaims } from "../../../src/auth/claims.ts";
-import { VoteStore, VOTES_FILE } from "../../../src/core/pair/vote-store.ts";
+import { checkClaims } from "#auth/claims.ts";
+import { VoteStore, VOTES_FILE } from "#core/pair/vote-store.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import type { SharedSessionState } from "./shared.ts";
 

@@ -1,8 +1,8 @@
 // Creates the Freezer for a real host. It pauses the containers of idle services through their cgroups, and watches for
 // the connections that should resume them.
 
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
 import { LinuxBridgePorts } from "../network/firewall/linux-bridge-ports.ts";
 import { runOnHost } from "../network/run-command.ts";
 import { watchInterface } from "./connection-watch.ts";

@@ -3,9 +3,9 @@
 // each frozen cgroup, so that the next agent process can thaw it.
 
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { isMissingFileError, readIfExistsSync } from "../../../src/disk/read-file.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { isMissingFileError, readIfExistsSync } from "#disk/read-file.ts";
+import type { Log } from "#ports/log.ts";
 import { freezerPathOf, writeFreezer } from "../host/cgroup-freezer.ts";
 import type { Freezer, RunningContainer } from "./light-sleep.ts";
 

@@ -3,12 +3,12 @@
 // connection and keeps the request until the program runs again. So waking needs neither the coordinator, nor Docker,
 // nor a change of the firewall rules. The coordinator is told afterwards.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { ServiceId } from "../../../src/core/model/ids.ts";
-import type { Routes } from "../../../src/core/model/routes.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ServiceId } from "#core/model/ids.ts";
+import type { Routes } from "#core/model/routes.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";
 
 /** Time between attempts to freeze a task that is in use, and between reports of a woken service. */

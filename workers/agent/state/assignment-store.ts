@@ -2,18 +2,18 @@
 // coordinator) and a generation (a change counter). Changes arrive as deltas, which are applied in version order and
 // written to disk before the agent acts on them. Registry logins are kept on tmpfs only.
 
-import type { DocumentVersion } from "../../../src/core/model/document-version.ts";
-import { asId, type TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { DocumentVersion } from "#core/model/document-version.ts";
+import { asId, type TaskId } from "#core/model/ids.ts";
+import type { TaskStatus } from "#core/model/records.ts";
 import type {
   LoginsAssignment,
   NodeAssignment,
   TaskAssignment,
   Assignments,
   AssignmentsDelta,
-} from "../../../src/core/model/assignments.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import { taskSectionKey } from "../../../src/core/assignments/assignments.ts";
+} from "#core/model/assignments.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { taskSectionKey } from "#core/assignments/assignments.ts";
 import type { AgentDisk } from "./disk.ts";
 import { readState } from "./read-state.ts";
 import { applyDelta } from "./sections.ts";

@@ -3,10 +3,10 @@
 // and lease renewals. Configs are fetched one at a time, because three queued chunks would make the coordinator close
 // the stream. A fetcher belongs to one session with the coordinator. When that session ends, all fetches fail.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
-import type { ConfigPart, ConfigUnavailable, ConfigRequest } from "../../../src/core/protocol/frames.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { MAX_CONFIG_BYTES } from "#core/model/mounts.ts";
+import type { ConfigPart, ConfigUnavailable, ConfigRequest } from "#core/protocol/frames.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
 
 /** A fetch fails if the next chunk does not arrive within this time. */
 export const CHUNK_TIMEOUT_MS = 20_000;

@@ -2,13 +2,13 @@
 // gets a separate file for each combination of owner and mode. Operations run one at a time, so that nothing is deleted
 // while it is in use.
 
-import { usedConfigIds } from "../../../src/core/facts/used-configs.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { decodeFolder, type FolderEntry } from "../../../src/core/model/folder-contents.ts";
-import type { ConfigMount, FolderMount } from "../../../src/core/model/mounts.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import type { TaskAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import type { Hasher } from "../../../src/ports/hasher.ts";
+import { usedConfigIds } from "#core/facts/used-configs.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { decodeFolder, type FolderEntry } from "#core/model/folder-contents.ts";
+import type { ConfigMount, FolderMount } from "#core/model/mounts.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import type { Hasher } from "#ports/hasher.ts";
 import type { AgentDisk } from "./disk.ts";
 import type { FilePermissions } from "./write-folder.ts";
 

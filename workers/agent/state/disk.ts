@@ -4,10 +4,10 @@
 
 import { mkdir, opendir, readdir, readFile, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
-import { ifExists } from "../../../src/disk/read-file.ts";
-import { replaceFile, replaceFileSync } from "../../../src/disk/replace-file.ts";
-import { DiskReserve } from "../../../src/disk/reserve.ts";
+import type { FolderEntry } from "#core/model/folder-contents.ts";
+import { ifExists } from "#disk/read-file.ts";
+import { replaceFile, replaceFileSync } from "#disk/replace-file.ts";
+import { DiskReserve } from "#disk/reserve.ts";
 import { type FilePermissions, syncDirectory, writeFolder } from "./write-folder.ts";
 
 export interface AgentDisk {

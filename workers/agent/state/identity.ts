@@ -1,7 +1,7 @@
 // Records which node and cluster the agent's state belongs to. A host that joins a cluster again gets a new node id, so
 // its old state is deleted before anything reads it.
 
-import type { Log } from "../../../src/ports/log.ts";
+import type { Log } from "#ports/log.ts";
 import type { NodeConfig } from "../config.ts";
 import { CONFIG_DIRECTORY } from "./config-store.ts";
 import { SECRET_DIRECTORY } from "./secret-store.ts";

@@ -1,7 +1,7 @@
 // Reads the agent's JSON state files. The agent writes them atomically, so an unreadable file was damaged by something
 // else. The agent then refuses to start, and its error names the file and the fix.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { AgentDisk } from "./disk.ts";
 
 /**

@@ -1,10 +1,10 @@
 // Reads an update of the routes (the network configuration), which arrives in several frames and mostly compressed.
 
-import { invariant } from "../../../src/core/model/invariant.ts";
-import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
-import type { RoutesFrame } from "../../../src/core/protocol/frames.ts";
-import { rebuildSections, type SectionChange } from "../../../src/core/routes/routes-changes.ts";
-import type { Hasher } from "../../../src/ports/hasher.ts";
+import { invariant } from "#core/model/invariant.ts";
+import type { Routes, RoutesDelta } from "#core/model/routes.ts";
+import type { RoutesFrame } from "#core/protocol/frames.ts";
+import { rebuildSections, type SectionChange } from "#core/routes/routes-changes.ts";
+import type { Hasher } from "#ports/hasher.ts";
 
 type Sections = Routes["sections"];
 

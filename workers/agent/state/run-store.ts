@@ -2,10 +2,10 @@
 // the next write, which contains all changes so far. A status with `exhausted` set is final: the task is not restarted.
 // A final status is reported only after it is on disk, because an agent that lost the status would run the task again.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import { createNameTranslator } from "../../../src/core/model/serialized-names.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import { createNameTranslator } from "#core/model/serialized-names.ts";
 import type { TaskRun } from "../plan/types.ts";
 import type { AgentDisk } from "./disk.ts";
 import { readState } from "./read-state.ts";

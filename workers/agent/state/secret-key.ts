@@ -3,9 +3,9 @@
 
 import { randomBytes } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
-import { ENCRYPTION_KEY_BYTES, encrypt, decrypt } from "../../../src/auth/encryption.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { replaceFileSync } from "../../../src/disk/replace-file.ts";
+import { ENCRYPTION_KEY_BYTES, encrypt, decrypt } from "#auth/encryption.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { replaceFileSync } from "#disk/replace-file.ts";
 import type { Cipher } from "./secret-store.ts";
 
 /** Reads the key, creating it first if it does not exist. */

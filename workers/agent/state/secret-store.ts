@@ -2,11 +2,11 @@
 // Containers mount decrypted files on tmpfs. A secret gets a separate file for each combination of owner and mode.
 // Operations run one at a time, so that nothing is deleted while it is in use.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { SecretMount } from "../../../src/core/model/mounts.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import { type SecretUse, secretValueIdsOf } from "../../../src/core/model/secret.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { SecretMount } from "#core/model/mounts.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { type SecretUse, secretValueIdsOf } from "#core/model/secret.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { AgentDisk } from "./disk.ts";
 
 /** A directory inside both the agent's state directory and its tmpfs directory. */

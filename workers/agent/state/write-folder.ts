@@ -3,8 +3,8 @@
 
 import { chmod, chown, lstat, mkdir, open, readFile, readlink, rename, rm, symlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
-import { ifExists } from "../../../src/disk/read-file.ts";
+import type { FolderEntry } from "#core/model/folder-contents.ts";
+import { ifExists } from "#disk/read-file.ts";
 
 /**
  * `root` must exist and have no other writer. Entries must be sorted by path, so that each directory precedes its

@@ -1,10 +1,10 @@
 // Handles a Docker outage: triggers regular task checks that do not need Docker, and reports the outage to the
 // coordinator as the node condition (health problem) `engine`.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { Welcome } from "../../../src/core/protocol/frames.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Welcome } from "#core/protocol/frames.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import { EngineError } from "#ports/container-engine.ts";
 
 /** Time between task checks. Each check reads one small file for every process of the host. */
 const CHECK_INTERVAL_MS = 1_000;

@@ -2,11 +2,11 @@
 // each connection, because events may have been missed. While Docker does not respond, it pauses the reconciler (the
 // loop that starts and stops containers).
 
-import { backoffMs } from "../../../src/core/model/backoff.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { ContainerEngine, EngineEvent } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ContainerEngine, EngineEvent } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
 import type { EngineView } from "./engine-view.ts";
 
 const FIRST_RETRY_MS = 100;

@@ -1,20 +1,20 @@
 // Executes one planned operation against Docker and returns its outcome. The planner chooses the operations, and
 // plan/outcome.ts interprets the outcomes.
 
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import { isClusterImage } from "../../../src/core/model/image.ts";
-import type { LoginsAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { optionalField } from "../../../src/core/model/optional-field.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import { isClusterImage } from "#core/model/image.ts";
+import type { LoginsAssignment, VolumeAssignment } from "#core/model/assignments.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { Clock } from "#ports/clock.ts";
 import {
   type ContainerEngine,
   type ContainerRequest,
   type DownloadProgress,
   EngineError,
   type HostPathsByTarget,
-} from "../../../src/ports/container-engine.ts";
-import type { ConnectionCounter, ContainerNetwork } from "../../../src/ports/node-network.ts";
+} from "#ports/container-engine.ts";
+import type { ConnectionCounter, ContainerNetwork } from "#ports/node-network.ts";
 import { findBridgeMismatch } from "../engine/bridge-options.ts";
 import { splitReference } from "../engine/image-reference.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
@@ -24,9 +24,9 @@ import type { SecretStore } from "../state/secret-store.ts";
 import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
-import { registryOf } from "../../../src/core/model/registry-key.ts";
+import { registryOf } from "#core/model/registry-key.ts";
 import type { SlowDownloads } from "./slow-downloads.ts";
-import type { DataCheck } from "../../../src/core/model/records.ts";
+import type { DataCheck } from "#core/model/records.ts";
 
 /**
  * The large folders that tasks on this node mount. Each is stored like an image, and identified by an image reference.

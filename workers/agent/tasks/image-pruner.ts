@@ -3,19 +3,19 @@
 // of current tasks, and images that davit has never used, are kept. Images are tracked by both reference and ID, because
 // an image becomes untagged when its tag moves to a newer image.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { isClusterImage, splitDigest, withTag } from "../../../src/core/model/image.ts";
-import type { ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import { Loop } from "../../../src/ports/loop.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { isClusterImage, splitDigest, withTag } from "#core/model/image.ts";
+import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
+import { Loop } from "#ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { readState } from "../state/read-state.ts";
 import type { Capacity } from "../host/resource-pressure.ts";
-import { asId } from "../../../src/core/model/ids.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import { asId } from "#core/model/ids.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import { isUp, type ObservedContainer } from "../plan/types.ts";
 
 const IMAGE_USAGE_FILE = "images.json";

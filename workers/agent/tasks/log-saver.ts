@@ -1,11 +1,11 @@
 // Delays the removal of a container until its log is saved. Saving runs in the background, so it delays no other
 // operation of the task. If saving fails or takes too long, the container is removed anyway.
 
-import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import { EngineError } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Clock } from "#ports/clock.ts";
+import { EngineError } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
 import type { ObservedContainer } from "../plan/types.ts";
 
 /** The longest time that a removal waits. Saving a log of Docker's default maximum, 30 MB, takes a few seconds. */

@@ -1,12 +1,12 @@
 // Defines what the agent needs to run tasks: its identity, and its dependencies (ports).
 
 import type { DescribePortOwner, Pool } from "../plan/types.ts";
-import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import type { TaskOwner } from "../../../src/core/model/data-history.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { Log } from "../../../src/ports/log.ts";
-import type { ConnectionCounter, ContainerNetwork } from "../../../src/ports/node-network.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import type { TaskOwner } from "#core/model/data-history.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
+import type { ConnectionCounter, ContainerNetwork } from "#ports/node-network.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
 import type { LogStore } from "./log-saver.ts";
 import type { FetchImage, StoredFolders } from "./execute.ts";

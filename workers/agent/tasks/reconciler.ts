@@ -3,13 +3,13 @@
 // image or other resource that the operation acts on). Operations are grouped into pools with separate limits, so that
 // slow stops never delay starts.
 
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus, DataCheck } from "../../../src/core/model/records.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { Timer } from "../../../src/ports/clock.ts";
-import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
-import type { NetworkState } from "../../../src/ports/node-network.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { TaskStatus, DataCheck } from "#core/model/records.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { Timer } from "#ports/clock.ts";
+import type { ContainerRequest } from "#ports/container-engine.ts";
+import type { NetworkState } from "#ports/node-network.ts";
 import type { TaskFence } from "../fence/task-fence.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";

@@ -1,8 +1,8 @@
 // Remembers how far the downloads of images have come, so that their tasks can show it. Each change is sent to the
 // coordinator, so a download is noted only at intervals, and a quick one never.
 
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { DownloadProgress } from "../../../src/ports/container-engine.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { DownloadProgress } from "#ports/container-engine.ts";
 
 export const PROGRESS_INTERVAL_MS = 5_000;
 

@@ -1,11 +1,11 @@
 // Saves and reports task status. A final status is reported only after it is on disk, and a failed write is retried.
 // A run (`TaskRun`) is the agent's stored record of a task, and contains the task's status.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Log } from "../../../src/ports/log.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { TaskStatus } from "#core/model/records.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import type { RunStore } from "../state/run-store.ts";
 import type { TaskRun } from "../plan/types.ts";
 

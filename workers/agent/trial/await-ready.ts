@@ -1,8 +1,8 @@
 // Waits until the container of a trial is ready, by the same rules and probes as a task. It is never restarted.
 
-import { formatRoundedDuration } from "../../../src/core/facts/rollouts.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { EngineContainer } from "../../../src/ports/container-engine.ts";
+import { formatRoundedDuration } from "#core/facts/rollouts.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { EngineContainer } from "#ports/container-engine.ts";
 import type { AgentPorts } from "../agent-ports.ts";
 import { evaluateHealth, probeOf, withCheckResult } from "../plan/health.ts";
 import { planPorts } from "../plan/ports.ts";

@@ -1,7 +1,7 @@
 // Runs the health checks of a container without a network. Its ports can be reached only from its own network
 // namespace, so the agent's binary runs the probe there, as `davit agent probe`.
 
-import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
 import type { ProbeResult, ProbeRunner } from "../tasks/prober.ts";
 

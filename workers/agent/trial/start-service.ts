@@ -1,11 +1,11 @@
 // Starts one service on the restored files of a backup, reports what that has shown, and removes the container. The
 // live task is the model, because the node has its image, secrets and configs, and knows how much memory it needs.
 
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { StartOutcome } from "../../../src/core/protocol/verify-calls.ts";
-import type { EngineContainer } from "../../../src/ports/container-engine.ts";
-import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { StartOutcome } from "#core/protocol/verify-calls.ts";
+import type { EngineContainer } from "#ports/container-engine.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
 import { diskPressure, type HostResources, memoryPressure } from "../host/resource-pressure.ts";

@@ -1,7 +1,7 @@
 // Provides the temporary volumes that take the place of a service's other data in a trial. Afterwards they show whether
 // the program has used the restored files: a database whose dumps were restored just sets up an empty folder.
 
-import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import { walk } from "../volumes/backup/walk.ts";
 import { programError, runProgram } from "../volumes/program.ts";
 import { availableSpace, usedSpace } from "../volumes/space.ts";

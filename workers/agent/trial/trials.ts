@@ -1,11 +1,11 @@
 // Keeps track of the node's trial restores. It starts one program at a time, so that two do not count on the same free
 // memory. It also removes the containers and volumes of trials that a reboot or the end of the agent has interrupted.
 
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import { trialOfVolume } from "../../../src/core/model/verification.ts";
-import type { TrialStart } from "../../../src/core/protocol/verify-calls.ts";
-import type { Timer } from "../../../src/ports/clock.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { trialOfVolume } from "#core/model/verification.ts";
+import type { TrialStart } from "#core/protocol/verify-calls.ts";
+import type { Timer } from "#ports/clock.ts";
 import type { StartRequest, TrialRunner } from "../volumes/operation.ts";
 import type { TrialPorts } from "./start-service.ts";
 

@@ -1,8 +1,8 @@
 // Refuses to move or replace a volume's data while a container that davit will not stop has mounted it. That container
 // would keep its folder, and so write to data that has got another name.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 
 export async function activeContainersOf(volumes: EngineVolumes, name: string): Promise<readonly MountingContainer[]> {
   return (await volumes.containersUsing(name)).filter(({ state }) =>

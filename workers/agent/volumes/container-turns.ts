@@ -1,7 +1,7 @@
 // Lets the pause of a second copy and the commands of a backup take turns in a container. Docker refuses a command in a
 // paused container, and may hang if it pauses a container while a command starts there.
 
-import type { Clock } from "../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** For each container, the end of the last turn that somebody has or waits for. */
 const lastTurns = new Map<string, Promise<void>>();

@@ -7,12 +7,12 @@
 import type { Stats } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { posix } from "node:path";
-import { localDataOf } from "../../../src/core/facts/task-data.ts";
-import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { DataCheck } from "../../../src/core/model/records.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import { type EngineVolumes, isInDockerFolder } from "../../../src/ports/engine-volumes.ts";
+import { localDataOf } from "#core/facts/task-data.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import type { TaskId } from "#core/model/ids.ts";
+import type { DataCheck } from "#core/model/records.ts";
+import type { Clock } from "#ports/clock.ts";
+import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { walk, type WalkedEntry } from "./backup/walk.ts";
 
 /** These limit the delay of a start to about 50 ms for each volume. */

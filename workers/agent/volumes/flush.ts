@@ -2,7 +2,7 @@
 // updates the ctime only if its page was clean. A flush cleans all pages, so the next write to each file shows. But a
 // file that is written after the flush has dirty pages again, and its further writes do not show.
 
-import type { Clock } from "../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** The kernel's clock for file timestamps can lag by one tick. */
 export const CLOCK_TICK_MS = 20;

@@ -1,6 +1,6 @@
 // Checks whether a volume has a valid history file, which shows that davit manages its data.
 
-import type { EngineVolume } from "../../../src/ports/engine-volumes.ts";
+import type { EngineVolume } from "#ports/engine-volumes.ts";
 import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
 

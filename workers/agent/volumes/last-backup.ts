@@ -1,7 +1,7 @@
 // Defines the file beside a volume's data that names the volume's last backup. A coordinator that was restored from an
 // earlier state learns from it that the backups have gone to another repository since.
 
-import type { BackupNote } from "../../../src/core/model/volume-backup.ts";
+import type { BackupNote } from "#core/model/volume-backup.ts";
 
 export const LAST_BACKUP_FILE = "davit-last-backup.json";
 

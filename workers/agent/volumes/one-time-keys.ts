@@ -3,8 +3,8 @@
 // known to read. The file is replaced atomically, so a crash or a full disk cannot lock the coordinator out.
 
 import { readFile } from "node:fs/promises";
-import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "../../../src/core/protocol/one-time-keys.ts";
-import { replaceFile } from "../../../src/disk/replace-file.ts";
+import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "#core/protocol/one-time-keys.ts";
+import { replaceFile } from "#disk/replace-file.ts";
 import { readProgramOutput } from "./program.ts";
 
 export const SSH_USER = "davit";

@@ -2,7 +2,7 @@
 // data). The coordinator never starts two operations at once. So if a new operation arrives while an earlier one still
 // runs, the earlier one has lost its connection without noticing.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { OperationContext } from "./operation.ts";
 
 type RunningOperation = { readonly abortController: AbortController; readonly ended: Promise<unknown> };

@@ -1,10 +1,10 @@
 // Defines what a volume operation gets from the agent: access to the host, and the streams of its request.
 
-import { DavitError } from "../../../src/core/model/errors.ts";
-import type { TrialStart } from "../../../src/core/protocol/verify-calls.ts";
-import type { VolumeOperationName, VolumeRequest, VolumeResult } from "../../../src/core/protocol/volume-operations.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
-import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { TrialStart } from "#core/protocol/verify-calls.ts";
+import type { VolumeOperationName, VolumeRequest, VolumeResult } from "#core/protocol/volume-operations.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import type { ProgramObserver } from "./program.ts";
 
 export type StartRequest = {

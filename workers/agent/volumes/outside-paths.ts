@@ -2,8 +2,8 @@
 // `VOLUME /data/db`, Docker mounts a separate volume there. Backups, second copies and moves then lack those files.
 
 import { posix } from "node:path";
-import { isImageVolumeName } from "../../../src/core/model/mounts.ts";
-import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+import { isImageVolumeName } from "#core/model/mounts.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
 

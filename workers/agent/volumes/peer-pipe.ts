@@ -4,8 +4,8 @@
 
 import { closeSync, constants, openSync } from "node:fs";
 import { chmod, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { PeerListener, PeerRoute } from "../../../src/core/protocol/peer-route.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { PeerListener, PeerRoute } from "#core/protocol/peer-route.ts";
 import { authorizeKeys, SSH_USER } from "./one-time-keys.ts";
 import { type OperationContext, PeerConnectionError } from "./operation.ts";
 import bridgeScript from "./pipe-bridge.sh" with { type: "text" };

@@ -2,9 +2,9 @@
 // by replacing its folder with a link. Such files belong to the host, and may be in use elsewhere.
 
 import { lstat, readFile, realpath } from "node:fs/promises";
-import { findMountInFolder, MOUNT_TABLE_PATH } from "../../../src/core/facts/volume-mounts.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
-import { type EngineVolume, isInDockerFolder } from "../../../src/ports/engine-volumes.ts";
+import { findMountInFolder, MOUNT_TABLE_PATH } from "#core/facts/volume-mounts.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { type EngineVolume, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { ignoreMissingFile } from "./backup/walk.ts";
 
 /** Rejects with `conflict` if the volume's folder is a link, has a mount point, or belongs to a driver. */

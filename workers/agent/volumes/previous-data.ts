@@ -2,8 +2,8 @@
 // and only for the data as it was when the user gave the command.
 
 import { createHash } from "node:crypto";
-import type { DataHistory } from "../../../src/core/model/data-history.ts";
-import { DavitError } from "../../../src/core/model/errors.ts";
+import type { DataHistory } from "#core/model/data-history.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { OperationContext, VolumeOperationDeps } from "./operation.ts";
 import { runProgram, runProgramOrThrow } from "./program.ts";
 import { HistoryFiles } from "./store/history-files.ts";

@@ -4,7 +4,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { type ChildProcess, spawn } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
-import { DavitError } from "../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
 import { withoutLinksIn } from "./without-links.ts";
 

@@ -2,11 +2,11 @@
 // sends its output and outcome. Both directions apply backpressure.
 
 import { type Duplex, PassThrough } from "node:stream";
-import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { UPGRADE_RESPONSE } from "../../../src/core/protocol/agent-api.ts";
-import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
-import type { VolumeOperationName, VolumeOperationOutcome } from "../../../src/core/protocol/volume-operations.ts";
-import type { PassOptions } from "../../../src/core/protocol/volume-transfer-calls.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
+import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
+import type { VolumeOperationName, VolumeOperationOutcome } from "#core/protocol/volume-operations.ts";
+import type { PassOptions } from "#core/protocol/volume-transfer-calls.ts";
 import {
   type OperationContext,
   PeerConnectionError,

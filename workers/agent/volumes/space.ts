@@ -1,7 +1,7 @@
 // Measures the disk space that a folder occupies and the free space of its file system.
 
 import { statfs } from "node:fs/promises";
-import type { DiskSpace } from "../../../src/core/protocol/volume-transfer-calls.ts";
+import type { DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
 import { programError, runProgram } from "./program.ts";
 
 /**

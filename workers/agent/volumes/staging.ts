@@ -1,8 +1,8 @@
 // Creates and deletes staging volumes: temporary Docker volumes that receive new data before it replaces a volume's
 // data. These functions refuse all other names, so they cannot delete a user's volume.
 
-import { invariant } from "../../../src/core/model/invariant.ts";
-import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
+import { invariant } from "#core/model/invariant.ts";
+import { parseStagingName } from "#core/model/staging-volume.ts";
 import type { VolumeOperationDeps } from "./operation.ts";
 
 type StagingHost = Pick<VolumeOperationDeps, "volumes" | "clusterId">;

@@ -2,7 +2,7 @@
 
 import { readdirSync, statSync } from "node:fs";
 import { join, relative } from "node:path";
-import { DATA_LINK } from "../../../core/model/function-files.ts";
+import { DATA_LINK } from "#core/model/function-files.ts";
 import { isPrivateName } from "../files-rules.ts";
 import { BUILD_FOLDERS } from "./frameworks.ts";
 

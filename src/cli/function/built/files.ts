@@ -2,12 +2,12 @@
 
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
-import { formatPathList } from "../../../compose/spec/local-mounts.ts";
-import type { CollectedFiles, FileRequest } from "../../../compose/x-davit/function-files.ts";
-import { elfArchitectureOf } from "../../../core/model/elf.ts";
-import { FOLDER_ROOT } from "../../../core/model/folder-contents.ts";
-import { DATA_LINK, PACKAGES_FOLDER } from "../../../core/model/function-files.ts";
-import { type LocalEntry, PROJECT_LIMITS } from "../../../core/model/stored-folder.ts";
+import { formatPathList } from "#compose/spec/local-mounts.ts";
+import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
+import { elfArchitectureOf } from "#core/model/elf.ts";
+import { FOLDER_ROOT } from "#core/model/folder-contents.ts";
+import { DATA_LINK, PACKAGES_FOLDER } from "#core/model/function-files.ts";
+import { type LocalEntry, PROJECT_LIMITS } from "#core/model/stored-folder.ts";
 import { folderContains, isPrivateName } from "../files-rules.ts";
 import { DATABASE_FILE, MAX_KEY_FILE_BYTES } from "../files.ts";
 import { isInPackage, packageNameOf } from "../packages-rules.ts";

@@ -1,7 +1,7 @@
 // Lists where frameworks put their builds, and how these start. These tables are all that davit knows about single
 // frameworks. The first row counts whose package the project names and whose file exists.
 
-import type { HashedAssets } from "../../../core/model/function-files.ts";
+import type { HashedAssets } from "#core/model/function-files.ts";
 
 export type Framework = {
   readonly packages: readonly string[];

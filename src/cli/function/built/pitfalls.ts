@@ -2,8 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import { relative } from "node:path";
-import { FILE_VARIABLES } from "../../../core/model/function-files.ts";
-import type { ServiceSpec } from "../../../core/model/service-spec.ts";
+import { FILE_VARIABLES } from "#core/model/function-files.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
 import { readManifest } from "../packages.ts";
 import { listSources } from "./build.ts";
 import { type Pitfall, PITFALLS } from "./frameworks.ts";

@@ -4,8 +4,8 @@
 
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import type { CollectedFiles, FileRequest } from "../../../compose/x-davit/function-files.ts";
-import { reasonOf } from "../../../core/model/errors.ts";
+import type { CollectedFiles, FileRequest } from "#compose/x-davit/function-files.ts";
+import { reasonOf } from "#core/model/errors.ts";
 import {
   DATA_FOLDER,
   DATA_LINK,
@@ -13,9 +13,9 @@ import {
   START_AUTO,
   START_BUNDLE,
   WORKING_DIRECTORY,
-} from "../../../core/model/function-files.ts";
-import { LOADED_EXPORTS, RUNTIME_VARIABLES } from "../../../core/model/function.ts";
-import { PROJECT_LIMITS } from "../../../core/model/stored-folder.ts";
+} from "#core/model/function-files.ts";
+import { LOADED_EXPORTS, RUNTIME_VARIABLES } from "#core/model/function.ts";
+import { PROJECT_LIMITS } from "#core/model/stored-folder.ts";
 import { type BundleResult, readSource } from "../bundle.ts";
 import { bundleOf, bundleWithFiles, functionProject, siteBundle } from "../files-bundle.ts";
 import { folderContains } from "../files-rules.ts";

@@ -3,7 +3,7 @@
 
 import { existsSync, statSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
-import { START_AUTO } from "../../../core/model/function-files.ts";
+import { START_AUTO } from "#core/model/function-files.ts";
 import { folderContains } from "../files-rules.ts";
 import { findPackage, type InstalledPackage, readManifest } from "../packages.ts";
 import { hasFinishedPage, isFolder, looksLikeServer, mayExportHandler, SOURCE_FILE_PATTERN } from "../project.ts";

@@ -6,12 +6,12 @@
 import { STATUS_CODES } from "node:http";
 import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { problemOf } from "../../../api/errors.ts";
-import type { StandbyView } from "../../../contract/standby.ts";
-import { DavitError, reasonOf } from "../../../core/model/errors.ts";
-import { Tunnel } from "../../../core/protocol/tunnel.ts";
-import { waitingHint } from "../../../core/pair/status.ts";
-import type { Clock } from "../../../ports/clock.ts";
+import { problemOf } from "#api/errors.ts";
+import type { StandbyView } from "#contract/standby.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { Tunnel } from "#core/protocol/tunnel.ts";
+import { waitingHint } from "#core/pair/status.ts";
+import type { Clock } from "#ports/clock.ts";
 import {
   type RequestOrigin,
   listen,

@@ -4,13 +4,13 @@
 
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import type { ApiServer } from "../../../api/serve.ts";
-import { DavitError, reasonOf } from "../../../core/model/errors.ts";
-import { blobsOf } from "../../../core/model/image.ts";
-import type { BlobStore } from "../../../images/blob-store.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Log } from "../../../ports/log.ts";
-import { Loop } from "../../../ports/loop.ts";
+import type { ApiServer } from "#api/serve.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { blobsOf } from "#core/model/image.ts";
+import type { BlobStore } from "#images/blob-store.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import { Loop } from "#ports/loop.ts";
 import type { UpOptions } from "../../options.ts";
 import type { PairMember } from "../member.ts";
 import { serveForwarded, startForwarding } from "./forwarding.ts";
@@ -26,7 +26,7 @@ import {
 } from "./member-socket.ts";
 import { type SshPairNetwork, toPeerStream } from "./network.ts";
 import { standbyView } from "./view.ts";
-import { deleteUnusedLayers } from "../../../images/unused-layers.ts";
+import { deleteUnusedLayers } from "#images/unused-layers.ts";
 
 const CLEANUP_INTERVAL_MS = 600_000;
 

@@ -3,9 +3,9 @@
 // backup uses the existing data directory. If that directory belongs to a primary or a standby, only a takeover is
 // allowed, which forces this machine to become the primary.
 
-import { DavitError } from "../../../core/model/errors.ts";
-import type { PairMemberStore } from "../../../ports/pair.ts";
-import type { RestoreRequest } from "../../../ports/restorer.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { PairMemberStore } from "#ports/pair.ts";
+import type { RestoreRequest } from "#ports/restorer.ts";
 import { forceTakeover } from "../offline.ts";
 
 /** Returns a function that changes the pair record. Throws `conflict` if the request is not allowed for this data. */

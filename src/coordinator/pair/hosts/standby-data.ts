@@ -3,12 +3,12 @@
 
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { clusterOf } from "../../../core/facts/nodes.ts";
-import { DavitError } from "../../../core/model/errors.ts";
-import type { State } from "../../../core/model/world.ts";
-import { MEMBER_FILE } from "../../../core/pair/pair-record.ts";
-import type { StandbySetup } from "../../../core/pair/set-up.ts";
-import { isEmptyCluster } from "../../../core/restore/overwrite-check.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { State } from "#core/model/world.ts";
+import { MEMBER_FILE } from "#core/pair/pair-record.ts";
+import type { StandbySetup } from "#core/pair/set-up.ts";
+import { isEmptyCluster } from "#core/restore/overwrite-check.ts";
 import { writePrivateFile } from "../../keys/secret-key.ts";
 
 /** Reads and replaces the files of the data directory. */

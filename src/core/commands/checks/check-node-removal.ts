@@ -1,6 +1,6 @@
 // Decides whether a node's role allows its removal. The command line checks this too, before it asks. Pure.
 
-import type { StandbyView } from "../../../contract/standby.ts";
+import type { StandbyView } from "#contract/standby.ts";
 import { DavitError } from "../../model/errors.ts";
 
 type Removal = {

@@ -7,7 +7,7 @@ import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { MissingItem } from "../../model/restore.ts";
 import { type ServiceSpec, type StackSpec, withImage } from "../../model/service-spec.ts";
-import type { DeployStepView } from "../../../contract/stacks.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
 import type { State } from "../../model/world.ts";
 import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
 import { checkStartable } from "../checks/check-startable.ts";

@@ -5,7 +5,7 @@ import { DavitError } from "../../model/errors.ts";
 import type { PublishedPort } from "../../model/published-port.ts";
 import type { Network, Volume } from "../../model/records.ts";
 import type { NetworkSpec, VolumeSpec } from "../../model/service-spec.ts";
-import type { DeployStepView } from "../../../contract/stacks.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandContext, standardEvent } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";

@@ -1,7 +1,7 @@
 // Handles previews: temporary stacks that are removed automatically, together with their own (non-external) volumes. A
 // stack has no record, so the expiry time is stored on each of the preview's services and volumes. Pure.
 
-import type { DeployStepView } from "../../../contract/stacks.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { Change, Service, Volume } from "../../model/records.ts";
 import type { StackSpec } from "../../model/service-spec.ts";

@@ -1,8 +1,8 @@
 // Records the project that a stack is deployed from. The cluster's record holds it, so it changes no service, and it
 // outlasts the services for as long as the stack has volumes. Pure.
 
-import type { StackInputs, StackProject, StackSpec } from "../../../contract/service-spec.ts";
-import type { RecordedProjectView } from "../../../contract/stacks.ts";
+import type { StackInputs, StackProject, StackSpec } from "#contract/service-spec.ts";
+import type { RecordedProjectView } from "#contract/stacks.ts";
 import { clusterAfter, clusterOf } from "../../facts/nodes.ts";
 import { relationOf } from "../../facts/stack-projects.ts";
 import { deepEqual } from "../../model/canonical.ts";

@@ -2,7 +2,7 @@
 // returns to its previous version. Versions belong to the same deployment if they have the same creation time. A failed
 // migration and the updates that wait for it go back together, even if they are from different deployments. Pure.
 
-import type { DeployStepView } from "../../../contract/stacks.ts";
+import type { DeployStepView } from "#contract/stacks.ts";
 import { rollbackWarnings } from "../../facts/rollback-warnings.ts";
 import { servicesAwaiting } from "../../facts/completion.ts";
 import { currentVersion } from "../../facts/current-version.ts";

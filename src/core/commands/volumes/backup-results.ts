@@ -1,7 +1,7 @@
 // Defines the updates that record the result of a volume's backup, verification or restore. `VolumeBackupController`
 // commits them. The commands that request these runs are in volume-backups.ts. Pure.
 
-import type { ErrorKind } from "../../../contract/constants.ts";
+import type { ErrorKind } from "#contract/constants.ts";
 import {
   DAMAGE_ADVICE,
   failurePeriodOf,

@@ -1,7 +1,7 @@
 // Decides whether a slot's new task starts before the old one stops, and says why not. If the Compose file makes no
 // choice, a server starts first wherever two of its tasks can run side by side. Pure.
 
-import type { UpdateOrderView } from "../../../contract/stacks.ts";
+import type { UpdateOrderView } from "#contract/stacks.ts";
 import { plainPath } from "../../facts/host-folders.ts";
 import { usesDocker } from "../../facts/hostnames.ts";
 import { stopFirstReason } from "../../facts/stop-first.ts";

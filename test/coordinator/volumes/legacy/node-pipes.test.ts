@@ -3,13 +3,13 @@
 
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import type { HostStream } from "../../../../src/coordinator/agent-client/host-stream.ts";
-import { RELAY_AFTER_FAILURE_MS, createNodePipe } from "../../../../src/coordinator/volumes/legacy/node-pipes.ts";
-import type { Node } from "../../../../src/core/model/records.ts";
-import { createKeyPair } from "../../../../src/ssh/key-pair.ts";
-import { Shop } from "../../../core/commands/shop-with-data.ts";
-import { FakeClock } from "../../../fakes/fake-clock.ts";
-import { silentLog } from "../../../fakes/silent-log.ts";
+import type { HostStream } from "#coordinator/agent-client/host-stream.ts";
+import { RELAY_AFTER_FAILURE_MS, createNodePipe } from "#coordinator/volumes/legacy/node-pipes.ts";
+import type { Node } from "#core/model/records.ts";
+import { createKeyPair } from "#ssh/key-pair.ts";
+import { Shop } from "#test/core/commands/shop-with-data.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
 
 const [first, second] = [...new Shop().world.state.node.values()] as [Node, Node];
 const LINE = Buffer.from("\n");

@@ -1,8 +1,8 @@
 // Tests replicas on agents of 0.2.0 with the real tar, and with disk errors.
 
 import { afterAll, beforeEach, expect, test } from "vitest";
-import { createVolumeReplicaClient } from "../../../../src/coordinator/volumes/volume-replica-client.ts";
-import { LIST } from "../../../ssh/script-host.ts";
+import { createVolumeReplicaClient } from "#coordinator/volumes/volume-replica-client.ts";
+import { LIST } from "#test/ssh/script-host.ts";
 import { localHosts, LocalNode, VOLUME } from "../local-hosts.ts";
 
 const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];

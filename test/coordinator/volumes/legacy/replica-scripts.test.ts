@@ -13,14 +13,9 @@ import {
   resumeArgv,
   syncTimeArgv,
   verifyReplicaArgv,
-} from "../../../../src/coordinator/volumes/legacy/replica-scripts.ts";
-import {
-  swapInArgv,
-  removeFilesArgv,
-  sendArgv,
-  unpackArgv,
-} from "../../../../src/coordinator/volumes/legacy/volume-scripts.ts";
-import { killedAt, LIST, ScriptHost } from "../../../ssh/script-host.ts";
+} from "#coordinator/volumes/legacy/replica-scripts.ts";
+import { swapInArgv, removeFilesArgv, sendArgv, unpackArgv } from "#coordinator/volumes/legacy/volume-scripts.ts";
+import { killedAt, LIST, ScriptHost } from "#test/ssh/script-host.ts";
 
 const host = new ScriptHost();
 beforeEach(() => {

@@ -1,8 +1,8 @@
 // Runs the real script that replaces a replica on an agent of 0.2.0, in local directories.
 
 import { afterAll, beforeEach, expect, test } from "vitest";
-import { swapInArgv } from "../../../../src/coordinator/volumes/legacy/volume-scripts.ts";
-import { killedAt, ScriptHost } from "../../../ssh/script-host.ts";
+import { swapInArgv } from "#coordinator/volumes/legacy/volume-scripts.ts";
+import { killedAt, ScriptHost } from "#test/ssh/script-host.ts";
 
 const host = new ScriptHost();
 const run = host.run.bind(host);

@@ -4,20 +4,20 @@
 import { createHash } from "node:crypto";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Command } from "../../../../src/core/commands/command.ts";
-import { deployPartOfStack, deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { scaleService } from "../../../../src/core/commands/services.ts";
-import { versionsOf } from "../../../../src/core/facts/versions.ts";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import { idSourceFrom } from "../../../../src/core/model/ids.ts";
-import { type ConfigFile, type ConfigMount, MAX_CONFIG_BYTES } from "../../../../src/core/model/mounts.ts";
-import type { ServiceSpec, StackSpec } from "../../../../src/core/model/service-spec.ts";
-import { applyChanges, type MutableState } from "../../../../src/core/model/world.ts";
-import { createNextRunCalculator } from "../../../../src/system/calendar.ts";
-import { plan } from "../../../../src/core/plan/plan.ts";
-import { commandContext } from "../../../fakes/command-context.ts";
-import { networkOf, serviceOf, stackOf } from "../../../fakes/stacks.ts";
-import { initialState, template, WorldModel } from "../../../fakes/world-model.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { scaleService } from "#core/commands/services.ts";
+import { versionsOf } from "#core/facts/versions.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { idSourceFrom } from "#core/model/ids.ts";
+import { type ConfigFile, type ConfigMount, MAX_CONFIG_BYTES } from "#core/model/mounts.ts";
+import type { ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { applyChanges, type MutableState } from "#core/model/world.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
+import { plan } from "#core/plan/plan.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { initialState, template, WorldModel } from "#test/fakes/world-model.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>) {
   const outcome = command(state, commandContext(1_000));

@@ -1,10 +1,10 @@
 // Tests what happens to a stack's volume when its Compose file declares the volume differently, or no longer has it.
 
 import { expect, test } from "vitest";
-import { rollbackService } from "../../../../src/core/commands/services.ts";
-import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { rollbackStack } from "../../../../src/core/commands/stacks/rollback-stack.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+import { rollbackService } from "#core/commands/services.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 const withVolume = (volume: string) => stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume })]);

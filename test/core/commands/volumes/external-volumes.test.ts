@@ -1,8 +1,8 @@
 // Tests stacks that mount another stack's volume as an external one.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf, withPerReplicaVolumes } from "../../../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 function reader(volume: string) {

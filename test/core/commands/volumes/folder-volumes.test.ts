@@ -3,15 +3,15 @@
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { unclaimedVolume } from "../../../../src/core/commands/volumes/backup-sources.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
-import { encodeFolder } from "../../../../src/core/model/folder-contents.ts";
-import type { StackSpec, VolumeSpec } from "../../../../src/core/model/service-spec.ts";
-import { applyChanges, type MutableState } from "../../../../src/core/model/world.ts";
-import { commandContext } from "../../../fakes/command-context.ts";
-import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
-import { initialState } from "../../../fakes/world-model.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
+import { asId } from "#core/model/ids.ts";
+import { encodeFolder } from "#core/model/folder-contents.ts";
+import type { StackSpec, VolumeSpec } from "#core/model/service-spec.ts";
+import { applyChanges, type MutableState } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import { initialState } from "#test/fakes/world-model.ts";
 
 function deploy(state: MutableState, spec: StackSpec) {
   const outcome = deployStack(spec)(state, commandContext(1_000));

@@ -1,8 +1,8 @@
 // Tests which mounts make a deployment say that a service will wait for its host.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 test.each([

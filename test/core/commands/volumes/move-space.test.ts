@@ -1,12 +1,12 @@
 // Tests that a move checks at its commit which old copies it would have to delete.
 
 import { expect, test } from "vitest";
-import { unchanged } from "../../../../src/core/commands/command.ts";
-import { withOldCopyDeleted } from "../../../../src/core/commands/volumes/move-space.ts";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
+import { unchanged } from "#core/commands/command.ts";
+import { withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { asId } from "#core/model/ids.ts";
 import { Shop } from "../shop-with-data.ts";
-import { allLists, pinFrom } from "../../../fakes/pins.ts";
+import { allLists, pinFrom } from "#test/fakes/pins.ts";
 
 test("a move that may delete an old copy is refused if another of its volumes has one there too", () => {
   const shop = new Shop();

@@ -7,10 +7,10 @@ import {
   volumesOnlyOn,
   findFormerNode,
   reassignVolumeData,
-} from "../../../../src/core/commands/volumes/node-data.ts";
-import { applyChanges } from "../../../../src/core/model/world.ts";
+} from "#core/commands/volumes/node-data.ts";
+import { applyChanges } from "#core/model/world.ts";
 import { Shop } from "../shop-with-data.ts";
-import { pinFrom } from "../../../fakes/pins.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 const ADDRESS = { host: "10.0.0.99", port: 22 };
 

@@ -1,16 +1,16 @@
 // Tests the volumes of previews: another stack mounts one, or one has data from before the preview.
 
 import { expect, test } from "vitest";
-import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { removeExpiredPreview, withLifetime } from "../../../../src/core/commands/stacks/previews.ts";
-import { unclaimedVolume } from "../../../../src/core/commands/volumes/backup-sources.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
-import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
-import { removeStaleData } from "../../../../src/core/commands/volumes/volumes.ts";
-import { clusterOf } from "../../../../src/core/facts/nodes.ts";
-import { stagingName } from "../../../../src/core/model/staging-volume.ts";
-import { HistoryCluster } from "../../../coordinator/volumes/history-cluster.ts";
-import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
+import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
+import { asId } from "#core/model/ids.ts";
+import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { removeStaleData } from "#core/commands/volumes/volumes.ts";
+import { clusterOf } from "#core/facts/nodes.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import { HistoryCluster } from "#test/coordinator/volumes/history-cluster.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 test("a deployment warns if it mounts a volume that is deleted when a preview expires", () => {

@@ -1,15 +1,15 @@
 // Tests that volumes which one service mounts together get the same node, even if other services use them first.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { scaleService } from "../../../../src/core/commands/services.ts";
-import { planEmptyStart } from "../../../../src/core/commands/volumes/empty-start.ts";
-import { findByNameOrId } from "../../../../src/core/commands/resolve.ts";
-import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { scaleService } from "#core/commands/services.ts";
+import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
+import { findByNameOrId } from "#core/commands/resolve.ts";
+import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { allLists } from "../../../fakes/pins.ts";
-import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import { allLists } from "#test/fakes/pins.ts";
+import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 
 function withVolumes(name: string, ...volumes: readonly string[]): ServiceSpec {
   const service = serviceOf("shop", name, { replicas: 1, volume: "data" });

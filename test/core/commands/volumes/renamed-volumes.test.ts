@@ -1,10 +1,10 @@
 // Tests what davit says when a service changes between two volumes at the same path.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { rollbackStack } from "../../../../src/core/commands/stacks/rollback-stack.ts";
-import { removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
-import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { removeVolume } from "#core/commands/volumes/volumes.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 test.each([

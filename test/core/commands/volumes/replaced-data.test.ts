@@ -1,10 +1,10 @@
 // Tests what the removal of a stack, or the expiry of a preview, does to data that an import has replaced.
 
 import { expect, test } from "vitest";
-import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { completeTransfer } from "../../../../src/core/commands/volumes/transfer-stages.ts";
-import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
+import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 function shopAfterImport(fields: object = {}): Shop {

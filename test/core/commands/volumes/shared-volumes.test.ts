@@ -1,12 +1,12 @@
 // Tests the warning about several tasks that write to one volume at the same time.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { sharedVolumeWarning } from "../../../../src/core/commands/volumes/shared-volumes.ts";
-import type { ServiceMode, ServiceSpec } from "../../../../src/core/model/service-spec.ts";
-import { commandContext } from "../../../fakes/command-context.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
-import { JOB, WorldModel } from "../../../fakes/world-model.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { sharedVolumeWarning } from "#core/commands/volumes/shared-volumes.ts";
+import type { ServiceMode, ServiceSpec } from "#core/model/service-spec.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { JOB, WorldModel } from "#test/fakes/world-model.ts";
 
 const WARNING =
   "shop_db: 3 tasks share volume shop_data, which can damage a database: set 'replicas: 1' unless the program supports shared files";

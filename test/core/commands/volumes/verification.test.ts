@@ -1,11 +1,11 @@
 // Tests what a trial restore reports, and when a program that does not start makes it fail.
 
 import { expect, test } from "vitest";
-import { backupRecordOf } from "../../../../src/core/backups/volume-backups.ts";
-import { recordVerification, verifyOptionsOf } from "../../../../src/core/commands/volumes/verification.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
-import type { BackupRun, VolumeBackup } from "../../../../src/core/model/volume-backup.ts";
-import type { TrialStart } from "../../../../src/core/protocol/verify-calls.ts";
+import { backupRecordOf } from "#core/backups/volume-backups.ts";
+import { recordVerification, verifyOptionsOf } from "#core/commands/volumes/verification.ts";
+import { asId } from "#core/model/ids.ts";
+import type { BackupRun, VolumeBackup } from "#core/model/volume-backup.ts";
+import type { TrialStart } from "#core/protocol/verify-calls.ts";
 import { Shop } from "../shop-with-data.ts";
 
 const DB = { service: "shop_db", templateHash: "h1" };

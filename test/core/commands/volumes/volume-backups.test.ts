@@ -1,24 +1,24 @@
 // Tests volume backups: when they are due, which kind of run takes precedence, and how runs succeed or fail.
 
 import { expect, test } from "vitest";
-import { backupHooksOf } from "../../../../src/core/commands/volumes/volume-settings.ts";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
-import { nextDueMs, backupReadiness, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
-import { backUpVolume, restoreVolume, verifyBackup } from "../../../../src/core/commands/volumes/volume-backups.ts";
-import type { NodeId } from "../../../../src/core/model/ids.ts";
-import type { BackupSpec } from "../../../../src/core/model/service-spec.ts";
-import type { VolumeBackup } from "../../../../src/core/model/volume-backup.ts";
-import type { State, World } from "../../../../src/core/model/world.ts";
-import { commandContext } from "../../../fakes/command-context.ts";
+import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { nextDueMs, backupReadiness, startDueBackups } from "#core/commands/volumes/due-backups.ts";
+import { backUpVolume, restoreVolume, verifyBackup } from "#core/commands/volumes/volume-backups.ts";
+import type { NodeId } from "#core/model/ids.ts";
+import type { BackupSpec } from "#core/model/service-spec.ts";
+import type { VolumeBackup } from "#core/model/volume-backup.ts";
+import type { State, World } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
 import { Shop } from "../shop-with-data.ts";
 import {
   recordRestoreStaged,
   claimRepository,
   recordBackup,
   recordRunFailure,
-} from "../../../../src/core/commands/volumes/backup-results.ts";
-import { pinFrom } from "../../../fakes/pins.ts";
+} from "#core/commands/volumes/backup-results.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
 
 const HOUR_MS = 3_600_000;
 const HOURLY = { cron: "0 * * * *", timezone: "UTC" };

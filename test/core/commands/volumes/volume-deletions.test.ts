@@ -2,19 +2,19 @@
 // volume starts with stale data.
 
 import { describe, expect, test } from "vitest";
-import { volumeDeletionViews } from "../../../../src/api/volumes/volume-views.ts";
-import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { removeNode } from "../../../../src/core/commands/nodes.ts";
-import { recordDataDeleted, recordDeletionFailure } from "../../../../src/core/commands/volumes/volume-deletions.ts";
-import type { PendingDataDeletion } from "../../../../src/core/model/host-leftovers.ts";
-import { reassignVolumeData } from "../../../../src/core/commands/volumes/node-data.ts";
-import { applyChanges } from "../../../../src/core/model/world.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
-import { removeStaleData, removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
-import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import { volumeDeletionViews } from "#api/volumes/volume-views.ts";
+import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
+import { removeNode } from "#core/commands/nodes.ts";
+import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
+import type { PendingDataDeletion } from "#core/model/host-leftovers.ts";
+import { reassignVolumeData } from "#core/commands/volumes/node-data.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
+import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { Shop } from "../shop-with-data.ts";
-import { pinFrom } from "../../../fakes/pins.ts";
-import { cancelDeletionOfLastCopy, deletionBlocker } from "../../../../src/core/commands/volumes/delayed-deletions.ts";
+import { pinFrom } from "#test/fakes/pins.ts";
+import { cancelDeletionOfLastCopy, deletionBlocker } from "#core/commands/volumes/delayed-deletions.ts";
 
 const REMOVE = removeStack({ name: "shop", volumes: true });
 

@@ -1,18 +1,18 @@
 // Tests which files of a writable `./file` the tasks get after edits, partial deployments and rollbacks.
 
 import { expect, test } from "vitest";
-import { hashBytes } from "../../../../src/cli/compose-disk.ts";
-import type { Command } from "../../../../src/core/commands/command.ts";
-import { deployPartOfStack, deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
-import { rollbackStack } from "../../../../src/core/commands/stacks/rollback-stack.ts";
-import { filesForTask } from "../../../../src/core/facts/sent-files.ts";
-import { encodeFolder } from "../../../../src/core/model/folder-contents.ts";
-import { sentPartsOf } from "../../../../src/core/model/sent-files.ts";
-import { applyChanges, volumeByName } from "../../../../src/core/model/world.ts";
-import { commandContext } from "../../../fakes/command-context.ts";
-import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
-import { initialState } from "../../../fakes/world-model.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
+import { hashBytes } from "#cli/compose-disk.ts";
+import type { Command } from "#core/commands/command.ts";
+import { deployPartOfStack, deployStack } from "#core/commands/stacks/deploy-stack.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { filesForTask } from "#core/facts/sent-files.ts";
+import { encodeFolder } from "#core/model/folder-contents.ts";
+import { sentPartsOf } from "#core/model/sent-files.ts";
+import { applyChanges, volumeByName } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
+import { initialState } from "#test/fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
 
 /** The text is also the digest. */
 function stackWith(text: string, fields: object = { digest: text, isEdit: true }, names = ["web", "cron"]) {

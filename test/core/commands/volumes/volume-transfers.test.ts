@@ -2,25 +2,25 @@
 // on the target node. The source is kept until the data has arrived.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import {
   cancelTransfer,
   beginCutover,
   nextTransferAction,
   completeTransfer,
   recordTransferFailure,
-} from "../../../../src/core/commands/volumes/transfer-stages.ts";
-import { importVolume, moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
-import { backupReadiness } from "../../../../src/core/commands/volumes/due-backups.ts";
-import { nextReplicaAction } from "../../../../src/core/commands/volumes/volume-replicas.ts";
-import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";
-import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
-import type { VolumeTransfer } from "../../../../src/core/model/volume-transfer.ts";
-import type { State, World } from "../../../../src/core/model/world.ts";
-import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+} from "#core/commands/volumes/transfer-stages.ts";
+import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
+import { backupReadiness } from "#core/commands/volumes/due-backups.ts";
+import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
+import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
+import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
+import { asId } from "#core/model/ids.ts";
+import type { VolumeTransfer } from "#core/model/volume-transfer.ts";
+import type { State, World } from "#core/model/world.ts";
+import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
-import { allLists } from "../../../fakes/pins.ts";
+import { allLists } from "#test/fakes/pins.ts";
 
 const worldOf =
   (shop: Shop) =>

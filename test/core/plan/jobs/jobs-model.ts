@@ -1,10 +1,10 @@
 // Defines the in-memory cluster with job helpers that all tests of job planning use.
 
 import { expect } from "vitest";
-import type { JobRun, JobSpec } from "../../../../src/core/model/job.ts";
-import type { Task } from "../../../../src/core/model/records.ts";
-import type { ServiceMode } from "../../../../src/core/model/service-spec.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import type { JobRun, JobSpec } from "#core/model/job.ts";
+import type { Task } from "#core/model/records.ts";
+import type { ServiceMode } from "#core/model/service-spec.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 export const MINUTE_MS = 60_000;
 export const ONCE: ServiceMode = { kind: "replicated-job", completions: 1, concurrency: 0 };

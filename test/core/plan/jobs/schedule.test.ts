@@ -2,9 +2,9 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { idSourceFrom } from "../../../../src/core/model/ids.ts";
-import { plan } from "../../../../src/core/plan/plan.ts";
-import { createNextRunCalculator } from "../../../../src/system/calendar.ts";
+import { idSourceFrom } from "#core/model/ids.ts";
+import { plan } from "#core/plan/plan.ts";
+import { createNextRunCalculator } from "#system/calendar.ts";
 import { EACH_MINUTE, Jobs, MINUTE_MS } from "./jobs-model.ts";
 
 const calendar = createNextRunCalculator();

@@ -1,7 +1,7 @@
 // Tests the limit of the rule that a rollout replaces all tasks at once if none of the old ones works.
 
 import { expect, test } from "vitest";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 test("healthy old tasks whose replacements have failed keep running, although all other old tasks are broken", () => {
   const world = new WorldModel();

@@ -2,12 +2,12 @@
 // running task.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../../src/core/model/ids.ts";
-import type { Task } from "../../../../src/core/model/records.ts";
-import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";
-import { endpointStatesOf } from "../../../../src/core/routes/endpoint-state.ts";
-import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import type { Task } from "#core/model/records.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { endpointStatesOf } from "#core/routes/endpoint-state.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { one, running, three, versions } from "./rollout-fixtures.ts";
 import { GREEN } from "./trial-fixtures.ts";
 

@@ -2,7 +2,7 @@
 // that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { template } from "../../../fakes/world-model.ts";
+import { template } from "#test/fakes/world-model.ts";
 import {
   CANARY,
   expectSteadyState,

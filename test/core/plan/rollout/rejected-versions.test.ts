@@ -1,13 +1,13 @@
 // Tests that davit does not choose a version again from which a user has rolled back.
 
 import { expect, test } from "vitest";
-import { rollbackService, scaleService } from "../../../../src/core/commands/services.ts";
-import { rollbackStack } from "../../../../src/core/commands/stacks/rollback-stack.ts";
-import { stopService } from "../../../../src/core/commands/stop-start.ts";
-import { VERSION_HISTORY_LIMIT } from "../../../../src/core/model/records.ts";
-import { StackModel } from "../../../fakes/stack-model.ts";
-import { serviceOf } from "../../../fakes/stacks.ts";
-import { UPDATE } from "../../../fakes/world-model.ts";
+import { rollbackService, scaleService } from "#core/commands/services.ts";
+import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
+import { stopService } from "#core/commands/stop-start.ts";
+import { VERSION_HISTORY_LIMIT } from "#core/model/records.ts";
+import { StackModel } from "#test/fakes/stack-model.ts";
+import { serviceOf } from "#test/fakes/stacks.ts";
+import { UPDATE } from "#test/fakes/world-model.ts";
 
 const ref = "shop_app";
 

@@ -1,12 +1,12 @@
 // Tests which ports the tasks of an update must listen on, and the problem of a route whose port is closed.
 
 import { expect, test } from "vitest";
-import { progressView } from "../../../../src/api/progress.ts";
-import { serviceViews } from "../../../../src/api/service-views.ts";
-import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
-import type { PortSpec } from "../../../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { progressView } from "#api/progress.ts";
+import { serviceViews } from "#api/service-views.ts";
+import { taskAssignment } from "#core/assignments/assignments.ts";
+import type { PortSpec } from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { CANARY, GREEN, rollout, tasksOfVersion } from "./trial-fixtures.ts";
 
 type Version = {

@@ -2,11 +2,11 @@
 // engine accepts them; otherwise the task is replaced.
 
 import { describe, expect, test } from "vitest";
-import type { ResourceSpec, TaskTemplate } from "../../../../src/core/model/service-spec.ts";
-import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";
-import { canResize } from "../../../../src/core/plan/rollout/resize.ts";
-import { progressView } from "../../../../src/api/progress.ts";
-import { template, type WorldModel } from "../../../fakes/world-model.ts";
+import type { ResourceSpec, TaskTemplate } from "#core/model/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { canResize } from "#core/plan/rollout/resize.ts";
+import { progressView } from "#api/progress.ts";
+import { template, type WorldModel } from "#test/fakes/world-model.ts";
 import { expectSteadyState, nodes, replicated } from "../../place/placing.ts";
 
 function sized(cpus: number, memoryBytes = 0, reservedCpus = 0, image = "web:v1"): TaskTemplate {

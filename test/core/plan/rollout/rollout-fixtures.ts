@@ -1,7 +1,7 @@
 // Provides fixtures for rollout tests: a service with three replicas on three nodes, and a placement constraint that
 // none of the nodes meets.
 
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 export const one = { kind: "replicated", replicas: 1 } as const;
 export const three = { kind: "replicated", replicas: 3 } as const;

@@ -2,12 +2,12 @@
 // changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { rollbackService } from "../../../../src/core/commands/services.ts";
-import { applyChanges } from "../../../../src/core/model/world.ts";
-import { commandContext } from "../../../fakes/command-context.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
-import { updateStatusOf } from "../../../../src/core/plan/rollout/rollout.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { rollbackService } from "#core/commands/services.ts";
+import { applyChanges } from "#core/model/world.ts";
+import { commandContext } from "#test/fakes/command-context.ts";
+import { asId } from "#core/model/ids.ts";
+import { updateStatusOf } from "#core/plan/rollout/rollout.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { ON_SSD, one, running, three, versions } from "./rollout-fixtures.ts";
 
 function stateOf(world: WorldModel): string | undefined {

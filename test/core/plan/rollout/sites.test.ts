@@ -1,11 +1,11 @@
 // Tests which services run on edge nodes, and how rollouts treat sites.
 
 import { describe, expect, test } from "vitest";
-import { placementWarnings } from "../../../../src/core/commands/checks/placement-warnings.ts";
-import { asId } from "../../../../src/core/model/ids.ts";
-import { parseConstraint } from "../../../../src/core/facts/constraint.ts";
-import { SHORT_OUTAGE_MS } from "../../../../src/core/plan/rollout/by-site.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { placementWarnings } from "#core/commands/checks/placement-warnings.ts";
+import { asId } from "#core/model/ids.ts";
+import { parseConstraint } from "#core/facts/constraint.ts";
+import { SHORT_OUTAGE_MS } from "#core/plan/rollout/by-site.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { ON_SSD } from "./rollout-fixtures.ts";
 
 const GLOBAL = { kind: "global" } as const;

@@ -2,7 +2,7 @@
 // may write to.
 
 import { describe, expect, test } from "vitest";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { ON_SSD, one, running, versions } from "./rollout-fixtures.ts";
 
 describe("a stop-first update whose new task fits on no node", () => {

@@ -2,10 +2,10 @@
 // that runs next to it.
 
 import { expect } from "vitest";
-import type { Task } from "../../../../src/core/model/records.ts";
-import type { Rollout } from "../../../../src/core/model/rollout.ts";
-import type { UpdatePolicy, UpdateStrategy } from "../../../../src/core/model/update-policy.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import type { Task } from "#core/model/records.ts";
+import type { Rollout } from "#core/model/rollout.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 export const four = { kind: "replicated", replicas: 4 } as const;
 export const CANARY = { kind: "canary", canaries: { percent: 25 }, weight: 10 } as const satisfies UpdateStrategy;

@@ -2,8 +2,8 @@
 // end by checking that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "../../../../src/core/model/ids.ts";
-import { template, WorldModel } from "../../../fakes/world-model.ts";
+import { asId } from "#core/model/ids.ts";
+import { template, WorldModel } from "#test/fakes/world-model.ts";
 import {
   CANARY,
   expectSteadyState,

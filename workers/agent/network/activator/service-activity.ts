@@ -3,13 +3,13 @@
 // reported as active, so none is scaled down by mistake. Only scale-to-zero services have the field `waking`, which
 // lists the ports on which a new connection scales the service up.
 
-import { reasonOf } from "../../../../src/core/model/errors.ts";
-import type { ServiceId } from "../../../../src/core/model/ids.ts";
-import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import { Loop } from "../../../../src/ports/loop.ts";
-import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ServiceId } from "#core/model/ids.ts";
+import type { ServiceRoutes } from "#core/model/routes.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import { Loop } from "#ports/loop.ts";
+import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import type { Activator } from "./activator.ts";
 
 const POLL_INTERVAL_MS = 3_000;

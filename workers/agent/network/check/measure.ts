@@ -2,14 +2,14 @@
 // mesh (the network between nodes), measures TCP throughput, and reads the age of the last WireGuard handshake. If no
 // echo arrives, also pings the peer's host without using the mesh.
 
-import { isMissedLink, MTU_BETWEEN_SITES, pathBetween } from "../../../../src/core/mesh/paths.ts";
-import { isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
-import { optionalField } from "../../../../src/core/model/optional-field.ts";
-import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
+import { isMissedLink, MTU_BETWEEN_SITES, pathBetween } from "#core/mesh/paths.ts";
+import { isIpv6, withoutBrackets } from "#core/model/ip-address.ts";
+import { optionalField } from "#core/model/optional-field.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
+import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
-import { DavitError } from "../../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { SILENT_AFTER_SECONDS } from "../mesh/gateway-links.ts";
 import { WIREGUARD_LINK, VXLAN_LINK, ECHO_PORT } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";

@@ -3,17 +3,17 @@
 // because a bind mount keeps referring to the original file.
 
 import { mkdir, open, readdir, rm } from "node:fs/promises";
-import { deepEqual } from "../../../../src/core/model/canonical.ts";
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
-import { writeSynced } from "../../../../src/disk/replace-file.ts";
-import type { Clock, Timer } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
+import { writeSynced } from "#disk/replace-file.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import { readIfExists } from "../../state/disk.ts";
 import { CheckSchedule } from "../check-schedule.ts";
-import { gatewayOf } from "../../../../src/core/model/subnets.ts";
+import { gatewayOf } from "#core/model/subnets.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";

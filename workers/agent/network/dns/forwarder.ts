@@ -4,7 +4,7 @@
 
 import { randomInt } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
-import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { ClientQuota } from "./client-quota.ts";
 import { serverFailureFor } from "./respond.ts";
 import { parseNameservers } from "./resolv-conf.ts";

@@ -1,7 +1,7 @@
 // Runs the node's DNS server on UDP and TCP, bound only to the bridge's address. It answers each query from the
 // cluster's zone or forwards it to the host's resolvers.
 
-import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { listenOnUdp } from "../udp-server.ts";
 import { ClientQuota } from "./client-quota.ts";
 import type { Forwarder } from "./forwarder.ts";

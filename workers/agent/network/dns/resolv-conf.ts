@@ -2,11 +2,11 @@
 // because musl, glibc and busybox apply such lists differently. Instead, davit's resolver uses the client's address to
 // decide what a short name means. Has no side effects.
 
-import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
-import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
+import { nodesInSiteOf } from "#core/mesh/paths.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
+import type { TaskAssignment } from "#core/model/assignments.ts";
 import { RESOLV_CONF } from "../../engine/create-body.ts";
-import { gatewayOf } from "../../../../src/core/model/subnets.ts";
+import { gatewayOf } from "#core/model/subnets.ts";
 
 /**
  * Renders a task's resolv.conf. The first nameserver is this node's resolver. The second is another resolver in its site, as

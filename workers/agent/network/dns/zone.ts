@@ -2,18 +2,13 @@
 // address and can resolve only the services that share a network with it. An endpoint is one task of a service. Its
 // `standing` field is `in` if the task is ready, `waiting` if it is not, and `out` if it is draining. Pure.
 
-import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
-import {
-  type Endpoint,
-  type MeshRoutes,
-  networksOfEndpoint,
-  type ServiceRoutes,
-} from "../../../../src/core/model/routes.ts";
-import { coversHost } from "../../../../src/core/model/ingress.ts";
-import { type Cidr, contains, parseCidr } from "../../../../src/core/model/ip-address.ts";
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import { nodesInSiteOf } from "#core/mesh/paths.ts";
+import { type Endpoint, type MeshRoutes, networksOfEndpoint, type ServiceRoutes } from "#core/model/routes.ts";
+import { coversHost } from "#core/model/ingress.ts";
+import { type Cidr, contains, parseCidr } from "#core/model/ip-address.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { startingEndpoints } from "../firewall/balance.ts";
-import { gatewayOf } from "../../../../src/core/model/subnets.ts";
+import { gatewayOf } from "#core/model/subnets.ts";
 
 /**
  * The sender of a query. Clients with the same `cacheScope` get the same answers. An `unknownInPool` client has an

@@ -2,14 +2,14 @@
 // the difference in one transaction, and recreates the table if another program removed or edited it. It also tracks changes to
 // the containers' bridge and its ports.
 
-import { backoffMs } from "../../../../src/core/model/backoff.ts";
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
-import type { MeshNode } from "../../../../src/core/model/routes.ts";
-import type { Clock, Timer } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
-import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { nodesInSiteOf } from "#core/mesh/paths.ts";
+import type { MeshNode } from "#core/model/routes.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { NetworkController, NetworkView } from "#ports/node-network.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { CheckSchedule } from "../check-schedule.ts";
 import { VXLAN_LINK, WIREGUARD_LINK } from "../mesh/names.ts";

@@ -3,8 +3,8 @@
 // while idle. A watcher only signals that a check is needed, not what changed.
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { backoffMs } from "../../../../src/core/model/backoff.ts";
-import type { Clock, Timer } from "../../../../src/ports/clock.ts";
+import { backoffMs } from "#core/model/backoff.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { type ForeignEdits, MARKER_TABLE } from "./foreign-edits.ts";
 import { FIREWALL_TABLE } from "./names.ts";

@@ -4,11 +4,11 @@
 
 import { readdir } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
-import { reasonOf } from "../../../../src/core/model/errors.ts";
-import type { ContainerEngine, EngineNetwork, NetworkMember } from "../../../../src/ports/container-engine.ts";
-import type { Log } from "../../../../src/ports/log.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { ContainerEngine, EngineNetwork, NetworkMember } from "#ports/container-engine.ts";
+import type { Log } from "#ports/log.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { gatewayOf } from "../../../../src/core/model/subnets.ts";
+import { gatewayOf } from "#core/model/subnets.ts";
 import type { CommandResult, RunHostCommand } from "../run-command.ts";
 import { loadRules, readBridgeIndex, readKernelFile } from "./linux-host.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";

@@ -3,9 +3,9 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { readdir, writeFile } from "node:fs/promises";
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import { tryRead } from "../../../../src/disk/read-file.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { tryRead } from "#disk/read-file.ts";
+import type { Clock } from "#ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";

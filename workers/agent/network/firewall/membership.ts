@@ -4,8 +4,8 @@
 // destination address. All nodes have the same sets, so a connection is checked at both ends. An unknown address can
 // reach nothing. Pure.
 
-import { networksOfEndpoint, type ServiceRoutes } from "../../../../src/core/model/routes.ts";
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import { networksOfEndpoint, type ServiceRoutes } from "#core/model/routes.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { setElements, networkSetName, objectName } from "./rule-inputs.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
 

@@ -2,7 +2,7 @@
 // ports choose a task for them. These chains add what a connection from outside gets on its way in, so that the task's
 // node cannot tell the difference. Pure.
 
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { RELAY_ADDRESS, RELAY_SOURCES, relayedPorts, SUBSTITUTE_ADDRESS } from "../ipv6/relay-plan.ts";
 import { PUBLISHED_MARK, VXLAN_LINK } from "../mesh/names.ts";

@@ -1,12 +1,12 @@
 // Derives the addresses and nftables object names that several firewall chains share. Pure.
 
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { MeshNode } from "../../../../src/core/model/routes.ts";
-import { isIpv4, isIpv6 } from "../../../../src/core/model/ip-address.ts";
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { MeshNode } from "#core/model/routes.ts";
+import { isIpv4, isIpv6 } from "#core/model/ip-address.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
-import { gatewayOf } from "../../../../src/core/model/subnets.ts";
+import { gatewayOf } from "#core/model/subnets.ts";
 import { hashOf } from "./balance.ts";
 
 /** The interfaces that may carry addresses from the cluster's pool. */

@@ -4,9 +4,9 @@
 // rejected. If the service is scaled to zero, its connections go to the activator instead. The activator is a listener
 // in the agent that holds the connections until a task is ready. Pure.
 
-import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
-import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
-import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
+import { bindablePorts, isAnyAddress, type PublishedPort } from "#core/model/published-port.ts";
+import type { Endpoint, ServiceRoutes } from "#core/model/routes.ts";
+import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { PUBLISHED_MARK } from "../mesh/names.ts";
 import { entryEndpoints } from "../site-preference.ts";

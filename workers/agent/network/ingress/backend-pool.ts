@@ -3,7 +3,7 @@
 // the route needs more servers. A new backend requires a reload. A backend's name identifies its configuration, so a
 // running backend with that name is always up to date. Pure.
 
-import type { TrustedProxies } from "../../../../src/core/model/ingress.ts";
+import type { TrustedProxies } from "#core/model/ingress.ts";
 import type { BackendInput } from "./render-backend.ts";
 
 export type Backend = {

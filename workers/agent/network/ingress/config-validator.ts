@@ -1,9 +1,9 @@
 // Validates the proxy's configuration and tracks the routes and certificates that HAProxy rejects. A rejected item is
 // left out until it changes, so the others keep working.
 
-import { REJECTED_BY_PROXY } from "../../../../src/core/facts/legacy-texts.ts";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { Log } from "../../../../src/ports/log.ts";
+import { REJECTED_BY_PROXY } from "#core/facts/legacy-texts.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { Log } from "#ports/log.ts";
 import { findConfigErrorSource } from "./config-errors.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import type { ProxyUnit } from "./proxy-unit.ts";

@@ -1,9 +1,9 @@
 // Creates the ingress controller with the real host's files, systemd unit and proxy socket.
 
 import { availableParallelism } from "node:os";
-import type { Clock } from "../../../../src/ports/clock.ts";
-import type { Hasher } from "../../../../src/ports/hasher.ts";
-import type { Log } from "../../../../src/ports/log.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Hasher } from "#ports/hasher.ts";
+import type { Log } from "#ports/log.ts";
 import { readIpv6Addresses } from "../../host/ipv6-addresses.ts";
 import { cgroupOf, createPortOwnerLookup, readListeners } from "../../host/listening.ts";
 import type { RunHostCommand } from "../run-command.ts";

@@ -1,7 +1,7 @@
 // Defines the ingress proxy's backend for the dashboard. The backend forwards requests to a socket of the agent. Every
 // proxy configuration contains this backend, so enabling the dashboard changes only the proxy's map of routes. Pure.
 
-import { DASHBOARD_SERVICE_ID } from "../../../../src/core/model/dashboard.ts";
+import { DASHBOARD_SERVICE_ID } from "#core/model/dashboard.ts";
 import type { BackendPool } from "./backend-pool.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
 import { renderRateLimit } from "./render-backend.ts";

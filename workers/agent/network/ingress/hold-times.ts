@@ -1,6 +1,6 @@
 // Remembers since when each route has held its requests, and decides what may not wait for ever for the gap's end.
 
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { HOLD_MS } from "./hold.ts";
 import { type ProxyConfig, proxyConfig } from "./proxy-config.ts";
 

@@ -4,7 +4,7 @@
 // closed port. `open` leads through the proxy again. So a request has not been sent while it waits, its
 // route's timeout has not begun, and the wait ends even without the agent.
 
-import type { IngressOptions } from "../../../../src/core/model/ingress.ts";
+import type { IngressOptions } from "#core/model/ingress.ts";
 import { renderErrorPage } from "./error-pages.ts";
 import { INTERNAL_HOP_TIMEOUT, ROUTE_HAS_FLAG } from "./render-backend.ts";
 

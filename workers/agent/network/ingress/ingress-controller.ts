@@ -3,17 +3,17 @@
 // problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
 // backends at run time, so routes get their backends from a pool that includes spare backends.
 
-import { WAITS_FOR_RELOAD } from "../../../../src/core/facts/legacy-texts.ts";
-import type { Clock, Timer } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import type { ServiceId } from "../../../../src/core/model/ids.ts";
-import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
-import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
-import { deepEqual } from "../../../../src/core/model/canonical.ts";
-import { reasonOf } from "../../../../src/core/model/errors.ts";
-import { needsReload, routeKey, type TrustedProxies } from "../../../../src/core/model/ingress.ts";
-import type { NodeTrafficStats } from "../../../../src/core/model/traffic-stats.ts";
-import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import { WAITS_FOR_RELOAD } from "#core/facts/legacy-texts.ts";
+import type { Clock, Timer } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { ServiceId } from "#core/model/ids.ts";
+import type { ServiceRoutes } from "#core/model/routes.ts";
+import type { NetworkController, NetworkView } from "#ports/node-network.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import { needsReload, routeKey, type TrustedProxies } from "#core/model/ingress.ts";
+import type { NodeTrafficStats } from "#core/model/traffic-stats.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
 import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./dashboard-backend.ts";
 import { IdleConnectionCloser } from "./idle-connections.ts";
 import type { IngressFiles } from "./ingress-files.ts";

@@ -1,6 +1,6 @@
 // Parses the output of HAProxy's runtime API: workers, servers, maps, certificates and statistics. Pure.
 
-import type { TrafficCounts, TrafficStats } from "../../../../src/core/model/traffic-stats.ts";
+import type { TrafficCounts, TrafficStats } from "#core/model/traffic-stats.ts";
 import type { ProxyMap } from "./maps.ts";
 
 /** A server entry of an HAProxy backend. */

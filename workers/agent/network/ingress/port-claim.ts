@@ -1,7 +1,7 @@
 // Decides whether the ingress may take ports 80 and 443. A free port proves little: the owner's web server may be
 // restarting, or be later at boot. So a program that was found there keeps its claim until the owner ends it. Pure.
 
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 
 export const PROXY_PORTS = [80, 443] as const;
 

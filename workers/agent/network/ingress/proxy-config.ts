@@ -1,17 +1,12 @@
 // Derives the ingress proxy's desired configuration from the node's network view: one route per host and path, with the
 // servers that accept new requests. Pure.
 
-import { compareBy, compareText } from "../../../../src/core/model/compare.ts";
-import {
-  certificateName,
-  type IngressSpec,
-  routeKey,
-  withSupportedErrorPages,
-} from "../../../../src/core/model/ingress.ts";
-import type { ServiceId } from "../../../../src/core/model/ids.ts";
-import type { CertificateRoutes, ChallengeRoutes } from "../../../../src/core/model/routes.ts";
-import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
-import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
+import { compareBy, compareText } from "#core/model/compare.ts";
+import { certificateName, type IngressSpec, routeKey, withSupportedErrorPages } from "#core/model/ingress.ts";
+import type { ServiceId } from "#core/model/ids.ts";
+import type { CertificateRoutes, ChallengeRoutes } from "#core/model/routes.ts";
+import { greatestCommonDivisor } from "#core/model/gcd.ts";
+import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { entryEndpoints } from "../site-preference.ts";
 
 export type ProxyServer = {

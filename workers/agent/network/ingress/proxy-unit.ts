@@ -2,7 +2,7 @@
 // restart and the proxy starts at boot on its own. The distribution's haproxy unit is not touched.
 
 import { rm } from "node:fs/promises";
-import { DavitError } from "../../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { closePorts, openPorts } from "./host-firewall.ts";
 import type { IngressFiles } from "./ingress-files.ts";

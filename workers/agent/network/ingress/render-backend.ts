@@ -1,13 +1,13 @@
 // Renders the HAProxy configuration of one backend from its route's options. The rendered text identifies the backend.
 // If no running backend has the text that a route needs, the proxy is reloaded with a new backend. Pure.
 
-import { compareBy } from "../../../../src/core/model/compare.ts";
+import { compareBy } from "#core/model/compare.ts";
 import {
   DEFAULT_RESPONSE_TIMEOUT_MS,
   DEFAULT_TUNNEL_TIMEOUT_MS,
   type IngressOptions,
   needsReload,
-} from "../../../../src/core/model/ingress.ts";
+} from "#core/model/ingress.ts";
 import { quoteLogFormat, quoteWord } from "./quote.ts";
 import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
 

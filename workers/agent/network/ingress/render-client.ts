@@ -2,7 +2,7 @@
 // X-Forwarded-For, where all later rules read it. HAProxy's `set-src` is not used: in version 2.4 it changes the whole
 // connection, and one connection of a balancer carries many clients. Pure.
 
-import type { TrustedProxies } from "../../../../src/core/model/ingress.ts";
+import type { TrustedProxies } from "#core/model/ingress.ts";
 import { renderAddressAcl } from "./render-backend.ts";
 
 /** Renders the lines for a frontend with public ports. */

@@ -2,8 +2,8 @@
 // no state, so restarts of the agent or the proxy do not matter.
 
 import { X509Certificate } from "node:crypto";
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import type { ServiceId } from "../../../../src/core/model/ids.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { ServiceId } from "#core/model/ids.ts";
 import type { BackendPool } from "./backend-pool.ts";
 import { backendNamesByRoute } from "./dashboard-backend.ts";
 import { backendOfMapValue, challengesMap, healthMap, type ProxyMap, routesMap } from "./maps.ts";

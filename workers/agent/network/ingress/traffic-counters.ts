@@ -11,8 +11,8 @@ import {
   NO_TRAFFIC,
   type NodeTrafficStats,
   sumTrafficStats,
-} from "../../../../src/core/model/traffic-stats.ts";
-import type { Counters } from "../../../../src/core/model/usage-counters.ts";
+} from "#core/model/traffic-stats.ts";
+import type { Counters } from "#core/model/usage-counters.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./parse-runtime.ts";
 

@@ -2,10 +2,10 @@
 // relay-plan.ts). A host without a reachable IPv6 address gets no sockets. A port that cannot be opened is reported, and
 // blocks nothing else.
 
-import { reasonOf } from "../../../../src/core/model/errors.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import type { Ipv6Address } from "../../host/ipv6-addresses.ts";
 import { KernelWatch } from "../firewall/kernel-watch.ts";
 import { portName, relayedPorts } from "./relay-plan.ts";

@@ -2,9 +2,9 @@
 // Containers have only IPv4. So the relay accepts a client over IPv6, and connects to the same port of RELAY_ADDRESS.
 // From there the rules treat the connection like one from outside. Pure.
 
-import { clientKeyOf, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
-import type { PublishedPort } from "../../../../src/core/model/published-port.ts";
-import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import { clientKeyOf, parseCidr, renderAddress } from "#core/model/ip-address.ts";
+import type { PublishedPort } from "#core/model/published-port.ts";
+import type { NetworkView } from "#ports/node-network.ts";
 import { hashOf } from "../firewall/balance.ts";
 
 /** A loopback address that no program uses, so that the rules can refuse whatever does not lead to a service. */

@@ -2,7 +2,7 @@
 // a slow reader slows the writer down.
 
 import { connect, createServer, type Socket } from "node:net";
-import type { Log } from "../../../../src/ports/log.ts";
+import type { Log } from "#ports/log.ts";
 import { RELAY_ADDRESS, relaySourceOf } from "./relay-plan.ts";
 
 /** The limit for all ports of a node together. It keeps clients from using up the agent's memory and descriptors. */

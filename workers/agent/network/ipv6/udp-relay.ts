@@ -1,7 +1,7 @@
 // Receives UDP packets over IPv6 and passes them on over IPv4. Each client's address and port is a flow with a socket of
 // its own, so that the task's replies find their way back.
 
-import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { listenOnUdp, trySend } from "../udp-server.ts";
 import { RELAY_ADDRESS, relaySourceOf } from "./relay-plan.ts";
 

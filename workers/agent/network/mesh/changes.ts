@@ -2,7 +2,7 @@
 // mesh is the network between nodes. The lists are empty if nothing differs. For an empty state, the commands create
 // the whole mesh. The mesh's systemd unit uses those commands to start the mesh without the agent. Pure.
 
-import { TUNNEL_PORT } from "../../../../src/core/model/records.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
 import { SILENT_AFTER_SECONDS } from "./gateway-links.ts";
 import {
   FIRST_RULE_PRIORITY,

@@ -3,7 +3,7 @@
 // interface. If a program switches IP forwarding off, that is reported like a deletion. The watcher also counts all
 // changes to the host's interfaces, addresses, routes and forwarding settings.
 
-import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
 import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "./names.ts";
 

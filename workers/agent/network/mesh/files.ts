@@ -2,7 +2,7 @@
 
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
-import { replaceFile } from "../../../../src/disk/replace-file.ts";
+import { replaceFile } from "#disk/replace-file.ts";
 import { readIfExists } from "../../state/disk.ts";
 
 /** Writes a file atomically. Returns true if its content changed. */

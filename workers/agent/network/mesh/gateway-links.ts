@@ -3,8 +3,8 @@
 // restore-mesh.sh reads at boot. A gateway can therefore reach its edge nodes right after a reboot, and an edge node
 // survives a wrong or unresolvable address of a gateway.
 
-import type { Clock } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
 import { readIfExists } from "../../state/disk.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { writeIfChanged } from "./files.ts";

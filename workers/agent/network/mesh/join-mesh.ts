@@ -2,8 +2,8 @@
 // first mesh configuration from `davit join`. The agent applies it at its next start.
 
 import { rm } from "node:fs/promises";
-import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import { MESH_SECTION_KEY } from "../../../../src/core/routes/cluster-routes.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
+import { MESH_SECTION_KEY } from "#core/routes/cluster-routes.ts";
 import type { RoutesStore } from "../../state/routes-store.ts";
 
 /** Replaces only the mesh in the stored routes, so that the services of a node that joins again keep working. */

@@ -3,15 +3,15 @@
 // setup script, with which the mesh's systemd unit can restore everything without the agent.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { edgeSiteOf, gatewaysFor, isMissedLink, nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
-import { isIpv6 } from "../../../../src/core/model/ip-address.ts";
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import { deepEqual } from "../../../../src/core/model/canonical.ts";
-import type { NodeStatus } from "../../../../src/core/model/records.ts";
-import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkController } from "../../../../src/ports/node-network.ts";
+import { edgeSiteOf, gatewaysFor, isMissedLink, nodesInSiteOf } from "#core/mesh/paths.ts";
+import { isIpv6 } from "#core/model/ip-address.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { deepEqual } from "#core/model/canonical.ts";
+import type { NodeStatus } from "#core/model/records.ts";
+import type { MeshRoutes } from "#core/model/routes.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { Log } from "#ports/log.ts";
+import type { NetworkController } from "#ports/node-network.ts";
 import { CheckSchedule } from "../check-schedule.ts";
 import { EchoServer } from "../check/echo-server.ts";
 import { ensureMeshKey } from "../mesh-key.ts";

@@ -4,16 +4,16 @@
 // encryption off, all traffic uses the tunnel directly on the hosts' network. Nodes of
 // different sites are peers only if one of them is a gateway. Pure.
 
-import { TUNNEL_PORT } from "../../../../src/core/model/records.ts";
+import { TUNNEL_PORT } from "#core/model/records.ts";
 import {
   type MeshPath,
   MTU_BETWEEN_SITES,
   nextHopOf,
   pathBetween,
   WIREGUARD_OVERHEAD_BYTES,
-} from "../../../../src/core/mesh/paths.ts";
-import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
-import { isIpv6, parseCidr, renderAddress, withBrackets } from "../../../../src/core/model/ip-address.ts";
+} from "#core/mesh/paths.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
+import { isIpv6, parseCidr, renderAddress, withBrackets } from "#core/model/ip-address.ts";
 import {
   FIRST_RULE_PRIORITY,
   FIRST_ROUTING_TABLE,

@@ -3,11 +3,11 @@
 // caller is content with the last address. If a lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
-import { gatewaysFor } from "../../../../src/core/mesh/paths.ts";
-import { isIpv4, isIpv6, overlaps, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
-import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { Log } from "../../../../src/ports/log.ts";
-import { hasRouteTo } from "../../../../src/system/has-route.ts";
+import { gatewaysFor } from "#core/mesh/paths.ts";
+import { isIpv4, isIpv6, overlaps, withoutBrackets } from "#core/model/ip-address.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
+import type { Log } from "#ports/log.ts";
+import { hasRouteTo } from "#system/has-route.ts";
 import type { RunHostCommand } from "../run-command.ts";
 
 const LOOKUP_TIMEOUT_MS = 2_000;

@@ -5,23 +5,19 @@
 import { constants } from "node:fs";
 import { lstat, open } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.ts";
-import { emptyVolumeErrorMessage } from "../../../../src/core/backups/volume-backups.ts";
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import type { SnapshotResult } from "../../../../src/core/model/volume-backup.ts";
+import { describeOutsidePaths } from "#core/facts/outside-paths.ts";
+import { emptyVolumeErrorMessage } from "#core/backups/volume-backups.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { SnapshotResult } from "#core/model/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
   CONSISTENCY_PATTERN_PREFIX,
   INCOMPLETE_TAG,
   type SnapshotRequest,
   VOLUME_ID_PATTERN_PREFIX,
-} from "../../../../src/core/protocol/backup-calls.ts";
-import { describeFileError, type FileError, parseFileError } from "../../../../src/core/backups/restic-errors.ts";
-import {
-  describeResticFailure,
-  formatTruncatedList,
-  parseBackupSummary,
-} from "../../../../src/core/protocol/restic-output.ts";
+} from "#core/protocol/backup-calls.ts";
+import { describeFileError, type FileError, parseFileError } from "#core/backups/restic-errors.ts";
+import { describeResticFailure, formatTruncatedList, parseBackupSummary } from "#core/protocol/restic-output.ts";
 import { flushArgv, timeBeforeFlush } from "../flush.ts";
 import { dataPathOf } from "../transfer/volume-access.ts";
 import { withHooks } from "./hooks.ts";

@@ -1,6 +1,6 @@
 // Defines what backup operations need from their node, so that tests can run them in a temporary folder.
 
-import { indicatesRepositoryDamage } from "../../../../src/core/backups/volume-backups.ts";
+import { indicatesRepositoryDamage } from "#core/backups/volume-backups.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
 import { runProgram } from "../program.ts";
 

@@ -3,8 +3,8 @@
 
 import { realpath, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
-import type { BackupFolderRequest, BackupFolderResponse } from "../../../../src/core/protocol/backup-calls.ts";
-import type { EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
+import type { BackupFolderRequest, BackupFolderResponse } from "#core/protocol/backup-calls.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
 import { ignoreMissingFile } from "./walk.ts";
 
 /** The magic numbers of tmpfs and ramfs. */

@@ -3,7 +3,7 @@
 // lacks writes that its last backup has.
 
 import { dirname, join } from "node:path";
-import type { BackupNote } from "../../../../src/core/model/volume-backup.ts";
+import type { BackupNote } from "#core/model/volume-backup.ts";
 import { readIfExists, writeDurably } from "../../state/disk.ts";
 import { LAST_BACKUP_FILE } from "../last-backup.ts";
 

@@ -1,10 +1,10 @@
 // Binds each backup operation to its implementation, and connects restic to a repository on another node.
 
 import { existsSync } from "node:fs";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { VolumeId } from "../../../../src/core/model/ids.ts";
-import { stagingName } from "../../../../src/core/model/staging-volume.ts";
-import type { BackupOperations, ResticRequest } from "../../../../src/core/protocol/backup-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { VolumeId } from "#core/model/ids.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import type { BackupOperations, ResticRequest } from "#core/protocol/backup-calls.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { withOperationLock } from "../operation-lock.ts";
 import { servePeer, withPeerCommand } from "../peer-pipe.ts";

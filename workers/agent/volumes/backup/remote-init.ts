@@ -6,8 +6,8 @@
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { EmptyRepository } from "../../../../src/core/protocol/backup-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { EmptyRepository } from "#core/protocol/backup-calls.ts";
 import { writeDurably } from "../../state/disk.ts";
 import type { BackupOperationDeps } from "./backup-host.ts";
 import { type ResticSession, withRestic } from "./restic.ts";

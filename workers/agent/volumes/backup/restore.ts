@@ -3,13 +3,13 @@
 
 import { readdir } from "node:fs/promises";
 import { basename, dirname } from "node:path";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { VolumeId } from "../../../../src/core/model/ids.ts";
-import { stagingName } from "../../../../src/core/model/staging-volume.ts";
-import { trialName } from "../../../../src/core/model/verification.ts";
-import type { RestoreRequest } from "../../../../src/core/protocol/backup-calls.ts";
-import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
-import type { VerifyOptions, VerifyResult } from "../../../../src/core/protocol/verify-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { VolumeId } from "#core/model/ids.ts";
+import { stagingName } from "#core/model/staging-volume.ts";
+import { trialName } from "#core/model/verification.ts";
+import type { RestoreRequest } from "#core/protocol/backup-calls.ts";
+import { formatTruncatedList } from "#core/protocol/restic-output.ts";
+import type { VerifyOptions, VerifyResult } from "#core/protocol/verify-calls.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
 import { CLOCK_TICK_MS } from "../flush.ts";

@@ -4,13 +4,9 @@
 
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { Snapshot } from "../../../../src/core/model/volume-backup.ts";
-import { INCOMPLETE_TAG, type Retention } from "../../../../src/core/protocol/backup-calls.ts";
-import {
-  parseExpiredSnapshots,
-  parseLastJsonLine,
-  parseSnapshots,
-} from "../../../../src/core/protocol/restic-output.ts";
+import type { Snapshot } from "#core/model/volume-backup.ts";
+import { INCOMPLETE_TAG, type Retention } from "#core/protocol/backup-calls.ts";
+import { parseExpiredSnapshots, parseLastJsonLine, parseSnapshots } from "#core/protocol/restic-output.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { ignoreMissingFile } from "./walk.ts";
 

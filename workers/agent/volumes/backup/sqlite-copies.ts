@@ -4,7 +4,7 @@
 
 import { chmod, chown, lstat, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
+import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "#core/model/function-files.ts";
 import { ignoreMissingFile } from "./walk.ts";
 
 /** These files belong to the live database that the backup copied, and do not match the consistent copy. */

@@ -1,7 +1,7 @@
 // Keeps a backup from filling a disk with its repository or its temporary copies. Nobody knows beforehand how much will
 // be added, so the free space is watched meanwhile.
 
-import { DavitError } from "../../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import type { OperationContext } from "../operation.ts";
 
 /** At 1 GB/s, restic writes less than half of the largest reserve in this time. */

@@ -1,15 +1,15 @@
 // Holds volumes as a power cut at one moment would have left them, while their programs go on. If no file changes,
 // nothing is done. Otherwise the containers that write are paused while the changing files are copied on the same disk.
 
-import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/model/errors.ts";
 import {
   type EarlierAttempts,
   MAX_PAUSE_MS,
   type MomentFailure,
   type MomentOutcome,
   type MomentRequest,
-} from "../../../../src/core/protocol/moment-calls.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
+} from "#core/protocol/moment-calls.ts";
+import type { Clock } from "#ports/clock.ts";
 import { stopAtReserve } from "../backup/stop-at-reserve.ts";
 import { flushArgv, timeBeforeFlush } from "../flush.ts";
 import type { OperationContext } from "../operation.ts";

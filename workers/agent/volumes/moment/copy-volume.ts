@@ -2,8 +2,8 @@
 // those that have changed since the first listing.
 
 import { mkdir } from "node:fs/promises";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { EarlierAttempts } from "../../../../src/core/protocol/moment-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { EarlierAttempts } from "#core/protocol/moment-calls.ts";
 import { programError, runProgram } from "../program.ts";
 import { availableSpace } from "../space.ts";
 import { isHarmlessFileError } from "../transfer/file-errors.ts";

@@ -2,8 +2,8 @@
 // of its own, with its own repository.
 
 import { randomUUID } from "node:crypto";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { MomentOutcome } from "../../../../src/core/protocol/moment-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
 import { setAsideOutdatedSqliteCopies } from "../backup/sqlite-copies.ts";
 import type { VolumeOperation } from "../operation.ts";
 import { dataPathOf } from "../transfer/volume-access.ts";

@@ -1,7 +1,7 @@
 // Reads a volume at one moment for an export. What has been sent cannot be read again, so a volume that was written
 // recently is paused and copied at once, even if no file changes just now.
 
-import { MAX_PAUSES } from "../../../../src/core/backups/moments.ts";
+import { MAX_PAUSES } from "#core/backups/moments.ts";
 import type { OperationContext } from "../operation.ts";
 import { runProgram } from "../program.ts";
 import { writersOf } from "../transfer/pause.ts";

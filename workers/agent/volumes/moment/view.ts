@@ -4,7 +4,7 @@
 
 import { type FileHandle, link, mkdir, open, unlink, writeFile } from "node:fs/promises";
 import { PassThrough } from "node:stream";
-import { invariant } from "../../../../src/core/model/invariant.ts";
+import { invariant } from "#core/model/invariant.ts";
 import { fullPath } from "../backup/walk.ts";
 import { runProgramOrThrow } from "../program.ts";
 import { type CopiedVolume, FOLDER_ARCHIVE_OPTIONS, latestListingOf } from "./copy-volume.ts";

@@ -4,8 +4,8 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readdir, readlink, rm, symlink } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { reasonOf } from "../../../../src/core/model/errors.ts";
-import type { Log } from "../../../../src/ports/log.ts";
+import { reasonOf } from "#core/model/errors.ts";
+import type { Log } from "#ports/log.ts";
 import { ignoreMissingFile } from "../backup/walk.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
 import { runProgram } from "../program.ts";

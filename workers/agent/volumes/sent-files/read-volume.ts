@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import type { CopyContent, KnownFiles } from "../../../../src/core/model/sent-files.ts";
-import { MAX_STORED_FOLDER_ENTRIES } from "../../../../src/core/model/stored-folder.ts";
-import { findSentDigest, hasOnlyPlaceholders, type ListedFile } from "../../../../src/core/volumes/folder-changes.ts";
+import type { CopyContent, KnownFiles } from "#core/model/sent-files.ts";
+import { MAX_STORED_FOLDER_ENTRIES } from "#core/model/stored-folder.ts";
+import { findSentDigest, hasOnlyPlaceholders, type ListedFile } from "#core/volumes/folder-changes.ts";
 import { readIfExists } from "../../state/disk.ts";
 import { walk } from "../backup/walk.ts";
 import { type FolderFile, listFolder } from "../transfer/list-files.ts";

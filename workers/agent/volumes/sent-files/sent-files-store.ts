@@ -1,12 +1,12 @@
 // Tells whether a task has written to the volume of a `./file` or `./folder`, and gives one that has only sent files those
 // of the task that starts. The node decides that just before the start, so it also sees what a task wrote as it stopped.
 
-import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
-import { QueuesByKey } from "../../../../src/core/model/queues-by-key.ts";
-import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
-import type { CheckFilesRequest, CheckFilesResponse } from "../../../../src/core/protocol/volume-store-calls.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
-import { type EngineVolumes, isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { QueuesByKey } from "#core/model/queues-by-key.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { CheckFilesRequest, CheckFilesResponse } from "#core/protocol/volume-store-calls.ts";
+import type { Clock } from "#ports/clock.ts";
+import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 
 /** Writes the files that the assignment names to an empty directory. */
 export type WriteFiles = (volume: VolumeAssignment, path: string) => Promise<void>;

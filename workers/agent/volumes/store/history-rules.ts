@@ -13,9 +13,9 @@ import {
   mayUseData,
   minUnchangedFilesOf,
   nextLineage,
-} from "../../../../src/core/model/data-history.ts";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/protocol/volume-store-calls.ts";
+} from "#core/model/data-history.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ActivateRequest, AssignRoleRequest } from "#core/protocol/volume-store-calls.ts";
 import type { DataComparison } from "./compare-folders.ts";
 import type { VolumeData } from "./history-files.ts";
 import type { DataFolder } from "./volume-disk.ts";

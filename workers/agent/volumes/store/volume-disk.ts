@@ -3,8 +3,8 @@
 
 import { chmod, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { ifExists } from "../../../../src/disk/read-file.ts";
-import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
+import { ifExists } from "#disk/read-file.ts";
+import type { EngineVolume } from "#ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
 import { syncDirectory } from "../../state/write-folder.ts";
 import { walk } from "../backup/walk.ts";

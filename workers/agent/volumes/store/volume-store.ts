@@ -2,21 +2,21 @@
 // is current. The store refuses to start tasks on outdated data. It also replaces a volume's data with staged data (new
 // data in a temporary volume), and preserves the old data. Each operation can be killed at any point and run again.
 
-import { type DataHistory, type TaskOwner, withTaskStart } from "../../../../src/core/model/data-history.ts";
-import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import { isImageVolumeName } from "../../../../src/core/model/mounts.ts";
-import { QueuesByKey } from "../../../../src/core/model/queues-by-key.ts";
-import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
-import { parseStagingName } from "../../../../src/core/model/staging-volume.ts";
+import { type DataHistory, type TaskOwner, withTaskStart } from "#core/model/data-history.ts";
+import type { VolumeAssignment } from "#core/model/assignments.ts";
+import { DavitError } from "#core/model/errors.ts";
+import { isImageVolumeName } from "#core/model/mounts.ts";
+import { QueuesByKey } from "#core/model/queues-by-key.ts";
+import { SerialQueue } from "#core/model/serial-queue.ts";
+import { parseStagingName } from "#core/model/staging-volume.ts";
 import {
   type ActivateRequest,
   type ActivateResponse,
   type AssignRoleRequest,
   type StoredVolume,
-} from "../../../../src/core/protocol/volume-store-calls.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
-import { type EngineVolume, type EngineVolumes, isInDockerFolder } from "../../../../src/ports/engine-volumes.ts";
+} from "#core/protocol/volume-store-calls.ts";
+import type { Clock } from "#ports/clock.ts";
+import { type EngineVolume, type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
 import { activeContainersOf, checkRemovable } from "../check-containers.ts";
 import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";

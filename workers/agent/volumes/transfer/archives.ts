@@ -1,9 +1,9 @@
 // Exports a volume as a tar archive, and unpacks an imported archive into a staging (temporary) volume.
 
 import { chmod, chown, stat } from "node:fs/promises";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { DeletePreviousOptions } from "../../../../src/core/protocol/volume-transfer-calls.ts";
-import { formatBytes } from "../../../../src/core/model/format-bytes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
+import { formatBytes } from "#core/model/format-bytes.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";

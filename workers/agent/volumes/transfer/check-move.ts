@@ -2,9 +2,9 @@
 // rejected move causes no outage.
 
 import { dirname } from "node:path";
-import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../../../../src/core/facts/outside-paths.ts";
-import { DavitError, isNoSpaceError, reasonOf } from "../../../../src/core/model/errors.ts";
-import type { CopyNames, DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "#core/facts/outside-paths.ts";
+import { DavitError, isNoSpaceError, reasonOf } from "#core/model/errors.ts";
+import type { CopyNames, DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
 import { isEmptyFolder } from "../../state/disk.ts";
 import { ignoreMissingFile } from "../backup/walk.ts";
 import { checkNoUnmanagedContainers } from "../check-containers.ts";

@@ -2,7 +2,7 @@
 
 import { rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import { DavitError } from "../../../../src/core/model/errors.ts";
+import { DavitError } from "#core/model/errors.ts";
 import { checkNoUnmanagedContainers, checkRemovable } from "../check-containers.ts";
 import { checkIsPlainFolder } from "../plain-folder.ts";
 import type { VolumeOperation } from "../operation.ts";

@@ -3,14 +3,14 @@
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { open, readlink } from "node:fs/promises";
-import { MAX_STORED_FOLDER_BYTES } from "../../../../src/core/model/stored-folder.ts";
+import { MAX_STORED_FOLDER_BYTES } from "#core/model/stored-folder.ts";
 import {
   DIRECTORY,
   fileContent,
   linkContent,
   MAX_LISTING_BYTES,
   type ListedFile,
-} from "../../../../src/core/volumes/folder-changes.ts";
+} from "#core/volumes/folder-changes.ts";
 import { ignoreMissingFile, walk, type WalkedEntry } from "../backup/walk.ts";
 import type { VolumeOperation } from "../operation.ts";
 import { dataPathOf } from "./volume-access.ts";

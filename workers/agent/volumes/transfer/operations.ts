@@ -1,6 +1,6 @@
 // Binds the operations that copy volume data to their implementations.
 
-import type { TransferOperations } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { TransferOperations } from "#core/protocol/volume-transfer-calls.ts";
 import { readSnapshotIds } from "../backup/known-snapshots.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { withOperationLock } from "../operation-lock.ts";

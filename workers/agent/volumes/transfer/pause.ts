@@ -2,15 +2,15 @@
 // The copy then shows one moment.
 
 import { randomUUID } from "node:crypto";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { MountingContainer } from "#ports/engine-volumes.ts";
 import { isHolder, unitNames } from "../../host/program-names.ts";
 import { takeTurn } from "../container-turns.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow, runProgram } from "../program.ts";
 import { preparePause } from "./paused-container.ts";
 import { unpause } from "./unpause.ts";
-import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 
 /** How long it may take to resume the containers after the limit of a pause. */
 const RESUME_GRACE_MS = 5_000;

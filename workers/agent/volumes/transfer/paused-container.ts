@@ -1,6 +1,6 @@
 // Reaches a paused container through the docker command and through its cgroup, for unpause.ts.
 
-import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Clock } from "#ports/clock.ts";
 import { freezerPathOf, writeFreezer } from "../../host/cgroup-freezer.ts";
 import { runProgram } from "../program.ts";
 import type { PausedContainer } from "./unpause.ts";

@@ -5,7 +5,7 @@
 
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import type { VolumeRequest } from "../../../../src/core/protocol/volume-operations.ts";
+import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow } from "../program.ts";
 import { createStaging, discardStaging } from "../staging.ts";

@@ -3,8 +3,8 @@
 // nodes.
 
 import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
-import type { SendStep } from "../../../../src/core/protocol/volume-transfer-calls.ts";
-import type { Timer } from "../../../../src/ports/clock.ts";
+import type { SendStep } from "#core/protocol/volume-transfer-calls.ts";
+import type { Timer } from "#ports/clock.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { servePeer, withPeerCommand } from "../peer-pipe.ts";
 import { runProgramOrThrow, programError, runProgram } from "../program.ts";

@@ -8,8 +8,8 @@
 import { createReadStream, existsSync } from "node:fs";
 import { open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
-import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { ScanResult, CopyNames } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import { DavitError } from "#core/model/errors.ts";
+import type { ScanResult, CopyNames } from "#core/protocol/volume-transfer-calls.ts";
 import { flushArgv, timeBeforeFlush } from "../flush.ts";
 import type { VolumeOperationDeps, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow } from "../program.ts";
