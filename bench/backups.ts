@@ -2,8 +2,8 @@
 // files, and the speed of a first backup beside restic by hand.
 
 import { statfs } from "node:fs/promises";
-import type { VolumeView } from "#contract/volumes.ts";
-import { quoteArgv } from "#ssh/quote.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { quoteArgv } from "#ssh/base/quote.ts";
 import type { Cluster } from "#test/lab/cluster.ts";
 import { type Database, databaseService, POSTGRES, pushDatabaseImage, SQLITE } from "#test/lab/databases/databases.ts";
 import { LabStack } from "#test/lab/stack.ts";

@@ -2,8 +2,8 @@
 // each to one client on loopback.
 
 import { createSystemClock } from "#system/clock.ts";
-import { asId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
 import { listen } from "#workers/agent/network/dns/name-server.ts";
 import { Responder } from "#workers/agent/network/dns/respond.ts";

@@ -2,7 +2,7 @@
 // upgrade in which all of davit's own code has changed. It runs once, and takes about ten minutes.
 
 import { statSync } from "node:fs";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, type Cluster, waitUntil } from "#test/lab/cluster.ts";
 import { invite, nodeView, slowDown, startSites } from "#test/lab/edge-sites.ts";
 import type { Lab } from "#test/lab/lab.ts";

@@ -5,7 +5,7 @@
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { PortSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import type { PortSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { BINARY, CoordinatorProcess } from "#test/lab/cluster.ts";
 import type { Row } from "./statistics.ts";

@@ -2,8 +2,8 @@
 // container's own address. Also measures how long it takes to apply the rules for 1,000 services, and to change one
 // endpoint.
 
-import { asId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { endpoint, inNetworks, service } from "#test/agent/firewall/views.ts";
 import type { Lab } from "#test/lab/lab.ts";
 import { NetworkHosts } from "#test/lab/network/hosts.ts";

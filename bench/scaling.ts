@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ServiceView } from "#contract/services.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
 import { untilFrozen } from "#test/lab/frozen.ts";
 import { median, type Row, seconds } from "./statistics.ts";

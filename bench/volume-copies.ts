@@ -3,7 +3,7 @@
 
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
 import { fetchPage, LabStack } from "#test/lab/stack.ts";
 import { median, type Row } from "./statistics.ts";

@@ -1,7 +1,7 @@
 // Measures how fast `davit volume move` transfers data to another node, compared with `tar | ssh` between the same two
 // hosts, and how much a second backup sends.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import type { Cluster } from "#test/lab/cluster.ts";
 import type { Lab } from "#test/lab/lab.ts";
 import { LabStack } from "#test/lab/stack.ts";

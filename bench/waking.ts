@@ -2,7 +2,7 @@
 // create and start the same container.
 
 import { type Cluster, waitUntil } from "#test/lab/cluster.ts";
-import type { ServiceDetailView } from "#contract/services.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
 import { DirectEngine, untilRunning } from "./engine.ts";
 import { median, type Row } from "./statistics.ts";
 

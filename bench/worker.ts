@@ -1,7 +1,7 @@
 // Measures the deployments of a worker whose image exposes a port on which it never listens. The baseline is the same
 // worker with a fixed settle time, for which ports do not matter.
 
-import { DEFAULT_SETTLE_MS } from "#core/model/service-spec.ts";
+import { DEFAULT_SETTLE_MS } from "#core/model/services/service-spec.ts";
 import type { Cluster } from "#test/lab/cluster.ts";
 import { formatWithRange, median, type Row } from "./statistics.ts";
 

@@ -16,12 +16,7 @@ import { renderLicenses } from "./licenses.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 /** Workers are separate entry points, because they are started by these paths inside the binary. */
-const ENTRIES = [
-  "src/main.ts",
-  "workers/store/main.ts",
-  "workers/compose/main.ts",
-  "workers/agent/function/watchdog.ts",
-];
+const ENTRIES = ["src/main.ts", "workers/store/main.ts", "workers/compose/main.ts", "workers/function/watchdog.ts"];
 const INPUT_FOLDERS = ["src", "workers", "migrations", "docs"];
 const INPUT_FILES = [
   "package.json",

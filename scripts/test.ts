@@ -5,7 +5,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { type Part, selectSteps, type Step } from "./test/parts.ts";
 import { Processes } from "./test/processes.ts";
 import { Progress } from "./test/progress.ts";

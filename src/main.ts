@@ -6,7 +6,7 @@ import process from "node:process";
 /** The coordinator code that the CLI needs, loaded on demand. */
 const coordinatorLoaders = {
   restorer: async () => (await import("#coordinator/main.ts")).createDataRestorer(),
-  upCommandHelp: async () => (await import("#coordinator/options.ts")).UP_HELP,
+  upCommandHelp: async () => (await import("#coordinator/base/options.ts")).UP_HELP,
 };
 
 async function main(argv: readonly string[]): Promise<number> {
@@ -25,7 +25,7 @@ async function main(argv: readonly string[]): Promise<number> {
       return await runAgent(argv.slice(1));
     }
     case "run-function": {
-      const { runFunction } = await import("#workers/agent/function/main.ts");
+      const { runFunction } = await import("#workers/function/main.ts");
       return await runFunction(argv.slice(1));
     }
     case "log-helper": {
@@ -37,7 +37,7 @@ async function main(argv: readonly string[]): Promise<number> {
       return await runCopyHelper(argv.slice(1));
     }
     case "match-lines": {
-      const { runLineMatcher } = await import("#coordinator/logs/line-matcher.ts");
+      const { runLineMatcher } = await import("#coordinator/monitoring/line-matcher.ts");
       return await runLineMatcher();
     }
     default: {

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { runtimeVersion } from "#core/model/function.ts";
+import { runtimeVersion } from "#core/model/functions/function.ts";
 import { sources } from "./tidy/sources.ts";
 
 /** The runtime's folder, and the rules that it shares with the command line. */
@@ -16,6 +16,6 @@ test("the code of the function runtime does not change without its revision", ()
     .join("");
   expect(
     createHash("sha256").update(code).digest("hex").slice(0, 16),
-    "write the new digest here. If this revision is released, first increase it in src/core/model/function.ts",
+    "write the new digest here. If this revision is released, first increase it in src/core/model/functions/function.ts",
   ).toBe(DIGESTS[runtimeVersion("1")]);
 });

@@ -119,9 +119,9 @@ describe("import rules", () => {
     expect(violations({ path: "src/cli/planted.ts", text: schema })).toHaveLength(1);
     expect(violations({ path: "workers/agent/planted.ts", text: schema.replace("..", "../../src") })).toHaveLength(1);
     expect(violations({ path: "src/cli/planted.ts", text: types + words })).toEqual([]);
-    expect(violations({ path: "src/contract/constants.ts", text: `${HEADER}import { z } from "zod";\n` })).toHaveLength(
-      1,
-    );
+    expect(
+      violations({ path: "src/contract/base/constants.ts", text: `${HEADER}import { z } from "zod";\n` }),
+    ).toHaveLength(1);
   });
 
   test("the import check reports a module that is missing from the import rules", () => {

@@ -3,11 +3,11 @@
 
 import { rmSync } from "node:fs";
 import { type ApiApp, createApi } from "./app.ts";
-import type { Backend } from "./backend.ts";
-import type { Transport } from "./context.ts";
-import type { ApiOptions } from "./dependencies.ts";
-import { listenError, stageSocket } from "./private-socket.ts";
-import { type SocketHandlers, webSocketHandler } from "./websocket.ts";
+import type { Backend } from "./backend/backend.ts";
+import type { Transport } from "./server/context.ts";
+import type { ApiOptions } from "./server/dependencies.ts";
+import { listenError, stageSocket } from "./server/private-socket.ts";
+import { type SocketHandlers, webSocketHandler } from "./server/websocket.ts";
 
 /**
  * Idle timeout of a connection. Event streams send a comment every 15 s, so a connection that is silent for this long

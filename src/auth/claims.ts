@@ -2,8 +2,8 @@
 // scope. A missing scope is `forbidden`; every other failure is `unauthenticated`. Pure: the caller passes the current
 // time.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { Epoch } from "#core/model/lease.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { Epoch } from "#core/model/nodes/lease.ts";
 import type { Claims } from "#ports/signer.ts";
 
 /** The values that the claims must have. Absent fields are not checked. */

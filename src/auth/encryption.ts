@@ -2,7 +2,7 @@
 // a format version, so the format can change later. No associated data is used. Synchronous.
 
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 const FORMAT = "v1";
 const NONCE_BYTES = 12;

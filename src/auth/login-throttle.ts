@@ -2,7 +2,7 @@
 // the wait between attempts doubles, up to a minute. Keys do not affect each other, so one client cannot lock out the
 // others.
 
-import { backoffMs } from "#core/model/backoff.ts";
+import { backoffMs } from "#core/base/backoff.ts";
 
 export const FREE_ATTEMPTS = 5;
 const FIRST_WAIT_MS = 2_000;

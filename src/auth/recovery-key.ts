@@ -4,8 +4,8 @@
 // letters that look like digits.
 
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
-import { DavitError } from "#core/model/errors.ts";
-import type { StateBackupHeader } from "#core/model/state-backup.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { StateBackupHeader } from "#core/model/cluster/state-backup.ts";
 import type { Random } from "#ports/random.ts";
 
 /** Crockford's base 32. */

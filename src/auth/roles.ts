@@ -2,7 +2,7 @@
 // of access. Pure.
 
 import type { Role, UserToken } from "#core/model/records.ts";
-import { matchesStack } from "#core/model/stack-name.ts";
+import { matchesStack } from "#core/model/services/stack-name.ts";
 
 const CONFINED_PREFIX = "api:confined:";
 

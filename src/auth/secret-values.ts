@@ -2,7 +2,7 @@
 // The same name and value always get the same id, but a leaked database does not help to guess the value.
 
 import { createHmac } from "node:crypto";
-import { isValidEnvValue, type SecretValue } from "#core/model/secret.ts";
+import { isValidEnvValue, type SecretValue } from "#core/model/access/secret.ts";
 import { encrypt } from "./encryption.ts";
 
 const ID_KEY_LABEL = "davit: ids of secrets";

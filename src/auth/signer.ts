@@ -2,7 +2,7 @@
 // call, so key rotation needs no restart.
 
 import { importJWK, type JWK, SignJWT } from "jose";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Claims, Signer } from "#ports/signer.ts";
 import { ALGORITHM } from "./keys.ts";
 

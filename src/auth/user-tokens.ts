@@ -1,7 +1,7 @@
 // Issues and checks user tokens. A token is a signed JWT whose `jti` refers to a stored record. The record is read on
 // every use, so revocation takes effect immediately and a token without a record is invalid.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { UserToken } from "#core/model/records.ts";
 import type { Claims, Signer, Verifier } from "#ports/signer.ts";
 import { checkClaims } from "./claims.ts";

@@ -3,7 +3,7 @@
 // `unauthenticated` error.
 
 import { compactVerify, decodeProtectedHeader, importJWK, type JWK } from "jose";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Claims, Verifier } from "#ports/signer.ts";
 import { ALGORITHM } from "./keys.ts";
 

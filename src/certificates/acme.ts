@@ -4,7 +4,7 @@
 
 import { calculateJwkThumbprint, exportJWK, FlattenedSign, importPKCS8, type JWK } from "jose";
 import { createHash, createPublicKey } from "node:crypto";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import {
   type CertificateIssuer,
   IssueRefusedError,

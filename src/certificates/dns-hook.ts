@@ -1,7 +1,7 @@
 // Runs the user's hook program that creates and removes DNS records for DNS-01 challenges.
 
 import { spawn } from "node:child_process";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { DnsHook } from "#ports/certificate-issuer.ts";
 
 /** Timeout of the hook. It is long because the hook itself waits for the records to propagate. */

@@ -2,8 +2,8 @@
 // each problem in a clear message.
 
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
-import { DavitError, type ErrorDetail, reasonOf } from "#core/model/errors.ts";
-import { hostNameError } from "#core/model/ingress.ts";
+import { DavitError, type ErrorDetail, reasonOf } from "#core/base/errors.ts";
+import { hostNameError } from "#core/model/network/ingress.ts";
 
 /** Maximum size of the PEM. The proxy on each node must receive the PEM and some surrounding text in a single read. */
 const MAX_PEM_BYTES = 14_000;

@@ -3,7 +3,7 @@
 
 import { proposeCompletions } from "@stricli/core";
 import { buildCli } from "./app.ts";
-import { type CliContext, printVerbatim } from "./context.ts";
+import { type CliContext, printVerbatim } from "./base/context.ts";
 
 /**
  * The last item of `typedWords` is the word being typed, which may be empty. Never fails: after an error it prints

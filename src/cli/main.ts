@@ -1,10 +1,10 @@
 // Runs a CLI command in this process, and returns its exit code once all output is written.
 
 import { writeSync } from "node:fs";
-import type { NextRunTime } from "#core/model/job.ts";
+import type { NextRunTime } from "#core/model/services/job.ts";
 import { writeStdout } from "#system/standard-output.ts";
-import type { CliContext } from "./context.ts";
-import { EXIT } from "./exit-codes.ts";
+import type { CliContext } from "./base/context.ts";
+import { EXIT } from "./base/exit-codes.ts";
 import { createProcessContext, type WriteOut } from "./process-context.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 import { type RunOptions, runCommandLine } from "./run.ts";

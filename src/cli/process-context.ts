@@ -4,16 +4,16 @@ import { createReadStream, fstatSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
 import type { DavitClient } from "#client/types.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { limited } from "#images/streams.ts";
-import { NODE_FILE } from "#ssh/paths.ts";
+import { NODE_FILE } from "#ssh/base/paths.ts";
 import { MAX_TIMEOUT_MS } from "#ports/clock.ts";
-import type { ClusterFlags } from "./clusters/choose-cluster.ts";
-import { ClusterSelection } from "./clusters/cluster-selection.ts";
-import { addressesOf, connectTo, type CoordinatorAddress, needsToken } from "./connect.ts";
-import { type CliContext, columnsOf, type StreamName, type Terminal } from "./context.ts";
-import { throwIfOnlyNode } from "./node/local-node.ts";
-import { wrapLines } from "./render/wrap.ts";
+import type { ClusterFlags } from "./connection/choose-cluster.ts";
+import { ClusterSelection } from "./connection/cluster-selection.ts";
+import { addressesOf, connectTo, type CoordinatorAddress, needsToken } from "./connection/connect.ts";
+import { type CliContext, columnsOf, type StreamName, type Terminal } from "./base/context.ts";
+import { throwIfOnlyNode } from "./operations/nodes/local-node.ts";
+import { wrapLines } from "./base/wrap.ts";
 import { waitingForRateLimit } from "#ports/rate-limit.ts";
 
 /** The size to assume if a terminal does not report one. */
@@ -67,7 +67,7 @@ export function createProcessContext(
     client: async () => await (client ??= connect(addresses())),
     isCoordinatorLocal: () => addresses().every(({ kind }) => kind === "socket"),
     openCoordinatorHost: async (sudoPassword) => {
-      const { openCoordinatorHost } = await import("./upgrade/coordinator-host.ts");
+      const { openCoordinatorHost } = await import("./operations/install/coordinator-host.ts");
       const opened = await waitingForRateLimit({ sleep: Bun.sleep, onWait: inform }, () =>
         openCoordinatorHost(addresses(), process.env, sudoPassword),
       );

@@ -4,13 +4,13 @@
 
 import { run } from "@stricli/core";
 import { buildCli } from "./app.ts";
-import { prepareArguments, extractClusterFlags } from "./arguments.ts";
-import { type ClusterFlags, isNamedOrRemote } from "./clusters/choose-cluster.ts";
+import { prepareArguments, extractClusterFlags } from "./arguments/arguments.ts";
+import { type ClusterFlags, isNamedOrRemote } from "./connection/choose-cluster.ts";
 import { complete } from "./complete.ts";
-import { preferComposeFileCluster } from "./compose-files.ts";
-import type { CliContext, StreamName } from "./context.ts";
-import { EXIT, exitCodeFromStricli } from "./exit-codes.ts";
-import { sanitize, sanitizeKeepingColors } from "./render/sanitize.ts";
+import { preferComposeFileCluster } from "./operations/load/compose-files.ts";
+import type { CliContext, StreamName } from "./base/context.ts";
+import { EXIT, exitCodeFromStricli } from "./base/exit-codes.ts";
+import { sanitize, sanitizeKeepingColors } from "./base/sanitize.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
 export type RunOptions = {
@@ -40,7 +40,7 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
     }
     const app = buildCli({ withStackTraces: showStackTrace, asJson: wantsJson, errorColumns, args });
     if (helpTopic !== undefined) {
-      const { renderTopic } = await import("./manual/topics.ts");
+      const { renderTopic } = await import("./help/topics.ts");
       const text = renderTopic(helpTopic, app.root);
       if (text !== undefined) {
         context.process.stdout.write(text);

@@ -1,7 +1,7 @@
 // Chooses by a health check which of the addresses of a primary coordinator and its standby gets a request.
 
-import type { HealthView } from "#contract/system.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { HealthView } from "#contract/cluster/system.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { Transport } from "./transport.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";

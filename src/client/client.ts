@@ -3,11 +3,11 @@
 // load its schemas.
 
 import type { ResponseOf } from "#contract/api.ts";
-import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes.ts";
-import type { EventView, ProgressView } from "#contract/system.ts";
-import type { LogLine, LogMessage, LogNote } from "#contract/tasks.ts";
-import type { VolumeView } from "#contract/volumes.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { JoinProgress, JoinResult, NodeView } from "#contract/nodes/nodes.ts";
+import type { EventView, ProgressView } from "#contract/cluster/system.ts";
+import type { LogLine, LogMessage, LogNote } from "#contract/services/tasks.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { validateTarStream } from "#core/protocol/tar-validation.ts";
 import { combineLatest } from "./combine-streams.ts";
 import { commandParameters, openExec } from "./exec.ts";

@@ -1,7 +1,7 @@
 // Opens streams to containers. The streams are used to run commands, run one-off containers (`davit run`), copy files
 // and forward TCP connections. Input and output travel over a WebSocket as exec frames, each with a type and a payload.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { ACK_HEADER, encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import type { Transport } from "./transport.ts";
 import { openWebSocket, upgradeHeaders } from "./websocket.ts";

@@ -2,7 +2,7 @@
 // finds an address that has a primary, so that no request waits for a dead machine. A read request that gets no answer
 // is repeated. A write is repeated only if the answer says that nothing was done.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { Addresses, type Choice, type FailoverOptions, hasNoPrimary } from "./addresses.ts";
 import { NoAnswerError } from "./response-errors.ts";
 import type { ApiRequest, Transport } from "./transport.ts";

@@ -1,7 +1,7 @@
 // Converts error responses of the API (problem+json) to the DavitErrors that the server threw.
 
-import type { Problem } from "#contract/problem.ts";
-import { DavitError, type ErrorDetail } from "#core/model/errors.ts";
+import type { Problem } from "#contract/base/problem.ts";
+import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
 
 /** Thrown if no complete answer came from davit. The coordinator may still have carried out the request. */
 export class NoAnswerError extends DavitError {}

@@ -2,8 +2,8 @@
 // Supports only the fields that the API uses: event, data and id. Keep-alive comments are dropped.
 
 import type { IncomingMessage } from "node:http";
-import type { Problem } from "#contract/problem.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { Problem } from "#contract/base/problem.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };

@@ -1,6 +1,6 @@
 // Formats durations, IDs and image names for display. Pure.
 
-import { shortReference } from "#core/model/image.ts";
+import { shortReference } from "#core/model/services/image.ts";
 
 /** Formats the time since an ISO timestamp, such as "3 s", "5 min", "2 h" or "4 d". */
 export function formatAge(timestamp: string, nowMs: number): string {

@@ -2,7 +2,7 @@
 // receives only the stack's specification. Pure.
 
 import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
-import { DavitError, type ErrorDetail } from "#core/model/errors.ts";
+import { DavitError, type ErrorDetail } from "#core/base/errors.ts";
 
 const SECTIONS = ["services", "volumes", "networks", "secrets"];
 

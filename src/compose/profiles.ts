@@ -1,6 +1,6 @@
 // Reads the Compose profiles of services. A service with profiles is active only if one of them is selected. Pure.
 
-import { nonExtensionEntries } from "./spec/reader.ts";
+import { nonExtensionEntries } from "./values/reader.ts";
 import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
 
 /** The maximum number of services listed in the message when none is active. */

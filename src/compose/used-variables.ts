@@ -1,6 +1,6 @@
 // Finds the variables that the services of a loaded Compose file use, and those whose absence empties a value. Pure.
 
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { Environment } from "./tree/interpolate.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type ScalarNode, withoutEntry } from "./tree/node.ts";
 

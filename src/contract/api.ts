@@ -1,34 +1,34 @@
 // Combines the endpoints of all contract modules, and derives the request and response types of each route.
 
 import type { z } from "@hono/zod-openapi";
-import * as access from "./access.ts";
-import * as backups from "./backups.ts";
-import * as configs from "./configs.ts";
-import * as dashboard from "./dashboard.ts";
-import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
-import * as grants from "./grants.ts";
-import * as images from "./images.ts";
-import * as ingress from "./ingress.ts";
-import * as ipv6 from "./ipv6.ts";
-import * as jobs from "./jobs.ts";
-import * as limits from "./limits.ts";
-import * as logRetention from "./log-retention.ts";
-import * as networks from "./networks.ts";
-import * as nodes from "./nodes.ts";
-import * as notifications from "./notifications.ts";
-import type { Infer } from "./infer.ts";
-import * as rollouts from "./rollouts.ts";
-import * as secrets from "./secrets.ts";
-import * as services from "./services.ts";
-import * as stacks from "./stacks.ts";
-import * as standby from "./standby.ts";
-import * as status from "./status.ts";
-import * as system from "./system.ts";
-import * as taskStreams from "./task-streams.ts";
-import * as tasks from "./tasks.ts";
-import * as usage from "./usage.ts";
-import * as volumes from "./volumes.ts";
-import * as watch from "./watch.ts";
+import * as access from "./access/access.ts";
+import * as backups from "./volumes/backups.ts";
+import * as configs from "./services/configs.ts";
+import * as dashboard from "./access/dashboard.ts";
+import type { AnyEndpoint, ParamsOf } from "./base/endpoint.ts";
+import * as grants from "./access/grants.ts";
+import * as images from "./services/images.ts";
+import * as ingress from "./network/ingress.ts";
+import * as ipv6 from "./network/ipv6.ts";
+import * as jobs from "./services/jobs.ts";
+import * as limits from "./access/limits.ts";
+import * as logRetention from "./monitoring/log-retention.ts";
+import * as networks from "./network/networks.ts";
+import * as nodes from "./nodes/nodes.ts";
+import * as notifications from "./monitoring/notifications.ts";
+import type { Infer } from "./base/infer.ts";
+import * as rollouts from "./services/rollouts.ts";
+import * as secrets from "./access/secrets.ts";
+import * as services from "./services/services.ts";
+import * as stacks from "./services/stacks.ts";
+import * as standby from "./cluster/standby.ts";
+import * as status from "./monitoring/status.ts";
+import * as system from "./cluster/system.ts";
+import * as taskStreams from "./services/task-streams.ts";
+import * as tasks from "./services/tasks.ts";
+import * as usage from "./monitoring/usage.ts";
+import * as volumes from "./volumes/volumes.ts";
+import * as watch from "./cluster/watch.ts";
 
 const CONTRACT = {
   ...system,

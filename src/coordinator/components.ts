@@ -2,23 +2,23 @@
 // and the API's backend. main.ts passes in the real adapters, and starts and stops these components.
 
 import { hostname } from "node:os";
-import type { Backend } from "#api/backend.ts";
-import { clusterViews } from "#api/status.ts";
+import type { Backend } from "#api/backend/backend.ts";
+import { clusterViews } from "#api/handlers/monitoring/status.ts";
 import { encrypt, decrypt } from "#auth/encryption.ts";
 import { createSecretEncrypter, deriveBackupPassword } from "#auth/secret-values.ts";
 import { createVerifier } from "#auth/verifier.ts";
-import type { ClusterProblem } from "#contract/status.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { findProblems } from "#core/problems/find-problems.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Store } from "#ports/store.ts";
-import { assembleCoordinator, initializeState } from "./assemble.ts";
+import { assembleCoordinator, initializeState } from "./control/assemble.ts";
 import type { BackendInput } from "./backend-input.ts";
 import { createBackend } from "./backend.ts";
-import type { Adapters } from "./command-context.ts";
+import type { Adapters } from "./base/command-context.ts";
 import { type BackupInput, createBackupRunner } from "./state-backups/backups.ts";
 import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
 import type { ControllerContext } from "./controllers/controller.ts";
@@ -33,12 +33,12 @@ import { DefaultManagerController } from "./nodes/default-manager-controller.ts"
 import { createHostOperations } from "./host-operations.ts";
 import { NotificationController } from "./notifications/notification-controller.ts";
 import { createSender } from "./notifications/sender.ts";
-import type { UpOptions } from "./options.ts";
+import type { UpOptions } from "./base/options.ts";
 import { createRecovery } from "./state-backups/recovery.ts";
-import { AuditLogController } from "./audit-log-controller.ts";
-import { ProblemLogController } from "./problem-log-controller.ts";
+import { AuditLogController } from "./monitoring/audit-log-controller.ts";
+import { ProblemLogController } from "./monitoring/problem-log-controller.ts";
 import { AutoscaleController } from "./scheduler/autoscale-controller.ts";
-import { StorageController } from "./storage-controller.ts";
+import { StorageController } from "./monitoring/storage-controller.ts";
 import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
 import { THIS_MACHINE } from "./pair/hosts/machine.ts";
@@ -46,7 +46,7 @@ import type { PairMemberServer } from "./pair/hosts/member-host.ts";
 import type { SshPairNetwork } from "./pair/hosts/network.ts";
 import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hosts/operations.ts";
 import type { PairMember } from "./pair/member.ts";
-import { RESERVE_BYTES } from "#core/facts/reserve-use.ts";
+import { RESERVE_BYTES } from "#core/facts/cluster/reserve-use.ts";
 import { DiskReserve } from "#disk/reserve.ts";
 import { openSshConnections } from "./agent-client/ssh-connections.ts";
 

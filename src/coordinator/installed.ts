@@ -3,7 +3,7 @@
 // coordinator instead of the installed one.
 
 import { resolve } from "node:path";
-import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 
 export function installedCoordinatorWarning(dataDir: string, exists: (path: string) => boolean): string | undefined {
   if (resolve(dataDir) === INSTALLED_DATA_DIR || !exists(INSTALLED_DATA_DIR)) return undefined;

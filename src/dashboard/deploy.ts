@@ -2,11 +2,11 @@
 
 import { renderWarnings } from "#compose/diagnostics.ts";
 import { withSourceLocations } from "#compose/error-locations.ts";
-import { type SecretSource, toStackSecret } from "#compose/spec/secrets.ts";
+import { type SecretSource, toStackSecret } from "#compose/resources/secrets.ts";
 import type { Problem } from "#compose/tree/node.ts";
-import type { DeployView } from "#contract/stacks.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { secretValueProblem } from "#core/model/secret.ts";
+import type { DeployView } from "#contract/services/stacks.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { secretValueProblem } from "#core/model/access/secret.ts";
 import { invalidUploadError, NEEDS_PROGRAM_MESSAGE } from "./load-upload.ts";
 import type { ComposeUpload } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";

@@ -2,7 +2,7 @@
 // the login, and one WebSocket for each tab. The static files contain no cluster data; all other requests must come
 // from the page's own origin, and need a login secret or a session.
 
-import { DavitError, type ErrorCode } from "#core/model/errors.ts";
+import { DavitError, type ErrorCode } from "#core/base/errors.ts";
 import { MAX_BODY_BYTES } from "#core/protocol/limits.ts";
 import type { Assets } from "./assets.ts";
 import type { Session } from "./logins.ts";

@@ -7,9 +7,9 @@ import type { ReadFile } from "#compose/tree/disk.ts";
 import { parseEnvFile } from "#compose/tree/env-file.ts";
 import { get, type Problem, nonNull } from "#compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { NextRunTime } from "#core/model/job.ts";
-import { isStackName, STACK_NAME_RULE } from "#core/model/stack-name.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { NextRunTime } from "#core/model/services/job.ts";
+import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts";
 import type { ComposeUpload } from "./protocol.ts";
 
 /** The virtual directory that contains the uploaded files. */

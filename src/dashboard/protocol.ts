@@ -2,7 +2,7 @@
 // Browsers allow only six HTTP connections per origin, and a few tabs that stream logs would use up all six.
 
 import type { Api, JsonRoute } from "#contract/api.ts";
-import type { ErrorCode, ErrorDetail } from "#core/model/errors.ts";
+import type { ErrorCode, ErrorDetail } from "#core/base/errors.ts";
 
 /** The only JSON routes that the page may call, so that state backups, keys and tokens never reach a browser. */
 export const REQUEST_ROUTES = [

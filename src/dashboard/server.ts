@@ -1,7 +1,7 @@
 // Runs the server of `davit dashboard` on 127.0.0.1. A browser logs in with a one-time link, and gets the rights of the
 // user who runs the command.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Assets } from "./assets.ts";
 import { DashboardHandler, type AccessPolicy } from "./handler.ts";
 import { LoginSessions } from "./logins.ts";

@@ -2,7 +2,7 @@
 // coordinator validates the input and checks roles.
 
 import type { ExecStream } from "#client/exec.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { Outbox } from "./outbox.ts";
 import { REQUEST_ROUTES, type Call, STREAM_ROUTES, type PageMessage, type ServerMessage } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";

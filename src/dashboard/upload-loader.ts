@@ -2,9 +2,9 @@
 // main thread would miss the heartbeats of all nodes.
 
 import type { LoadResult } from "#compose/load.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { QueuesByKey } from "#core/model/queues-by-key.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { QueuesByKey } from "#core/base/queues-by-key.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { ComposeUpload } from "./protocol.ts";
 import type { Upstream } from "./upstream.ts";
 

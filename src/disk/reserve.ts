@@ -4,7 +4,7 @@
 
 import { randomBytes } from "node:crypto";
 import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
-import { DiskFullError } from "#core/model/errors.ts";
+import { DiskFullError } from "#core/base/errors.ts";
 
 /**
  * The reserve consists of many small files, called parts, which are deleted one at a time. If all were deleted at once,

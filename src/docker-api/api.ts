@@ -1,7 +1,7 @@
 // Answers requests of the Docker Engine API for Swarm by calling davit's own API with the user's rights. This file
 // finds the handler, refuses what davit does not serve, and turns errors into Docker's format.
 
-import { DavitError, type ErrorCode, reasonOf } from "#core/model/errors.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { ClusterReader } from "./cluster-reader.ts";
 import { EVENT_HANDLERS } from "./events.ts";
 import { parseJson } from "./filters.ts";

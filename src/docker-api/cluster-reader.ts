@@ -3,8 +3,8 @@
 // request waits for a read that starts after the request has arrived.
 
 import type { DavitClient } from "#client/types.ts";
-import type { ServiceDetailView } from "#contract/services.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { References } from "./conventions.ts";
 
 export type Timers = {

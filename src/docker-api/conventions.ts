@@ -1,8 +1,8 @@
 // Defines what both directions of the translation between Swarm's and davit's specifications share: units, the labels
 // by which Docker finds a stack's objects, and the objects that services refer to. Pure.
 
-import type { ConfigView } from "#contract/configs.ts";
-import type { Labels } from "#core/model/service-spec.ts";
+import type { ConfigView } from "#contract/services/configs.ts";
+import type { Labels } from "#core/model/services/service-spec.ts";
 
 export const NANOSECONDS_PER_MS = 1e6;
 export const NANO_CPUS_PER_CORE = 1e9;

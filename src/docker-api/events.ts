@@ -1,7 +1,7 @@
 // Handles `docker events`. davit's events about services, nodes, networks, secrets and configs are mapped to Swarm's
 // actions create, update and remove. davit's text for the event is in the attribute `message`.
 
-import type { EventView } from "#contract/system.ts";
+import type { EventView } from "#contract/cluster/system.ts";
 import { NANOSECONDS_PER_MS } from "./conventions.ts";
 import { applyFilters, type FilterRules, parseFilters } from "./filters.ts";
 import { type Handlers, streamed, timeOf } from "./handler.ts";

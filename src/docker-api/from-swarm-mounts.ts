@@ -2,8 +2,8 @@
 // they need. Pure.
 
 import { posix } from "node:path";
-import type { Mount } from "#core/model/mounts.ts";
-import type { VolumeSpec } from "#core/model/service-spec.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
+import type { VolumeSpec } from "#core/model/services/service-spec.ts";
 import { defined, type References, SECRETS_FOLDER, splitStackLabel, unlessEmpty } from "./conventions.ts";
 import { invalidField, quote, unsupported } from "./shapes.ts";
 import type { SwarmContainerSpec, SwarmFile, SwarmMount } from "./swarm-types.ts";

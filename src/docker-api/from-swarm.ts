@@ -3,11 +3,11 @@
 
 import { DEFAULT_RESTART } from "#compose/spec/deploy.ts";
 import { HEALTHCHECK_DEFAULTS } from "#compose/spec/health.ts";
-import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
 import { comparePorts, DYNAMIC_PORTS } from "#compose/spec/ports.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "#compose/x-davit/job.ts";
 import { unknownPlaceholders } from "#core/assignments/templates.ts";
-import { byName, compareBy } from "#core/model/compare.ts";
+import { byName, compareBy } from "#core/base/compare.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -23,9 +23,9 @@ import {
   type RuntimeOptions,
   type ServiceMode,
   type ServiceSpec,
-} from "#core/model/service-spec.ts";
-import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/update-policy.ts";
-import { parseConstraint, renderConstraint } from "#core/facts/constraint.ts";
+} from "#core/model/services/service-spec.ts";
+import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/services/update-policy.ts";
+import { parseConstraint, renderConstraint } from "#core/facts/nodes/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

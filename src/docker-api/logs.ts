@@ -1,8 +1,8 @@
 // Handles the Docker API's requests for the logs of a service or a task. Each line is one frame of Docker's stream
 // format, with the IDs from which the docker CLI builds the line's prefix.
 
-import type { LogLine, LogMessage, LogQuery, TaskView } from "#contract/tasks.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import type { LogLine, LogMessage, LogQuery, TaskView } from "#contract/services/tasks.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { unlessMissing } from "./cluster-reader.ts";
 import { defined } from "./conventions.ts";
 import { type DockerRequest, type Handlers, isSet, streamed, timeOf } from "./handler.ts";

@@ -3,15 +3,15 @@
 // the base and the request are applied. So this file needs no list of the settings that only davit has, and also keeps
 // those that future releases add. Pure.
 
-import { deepEqual } from "#core/model/canonical.ts";
-import { isClusterImage, normalizeImageName } from "#core/model/image.ts";
-import type { Mount } from "#core/model/mounts.ts";
-import type { NetworkAttachment, PortSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { isClusterImage, normalizeImageName } from "#core/model/services/image.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
+import type { NetworkAttachment, PortSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { fromSwarmSpec, withSortedLists } from "./from-swarm.ts";
 import { isRecord } from "./shapes.ts";
 import type { SwarmServiceSpec } from "./swarm-types.ts";
 import { type TranslationContext, toSwarmSpec } from "./to-swarm.ts";
-import { automaticAfter } from "#core/model/update-policy.ts";
+import { automaticAfter } from "#core/model/services/update-policy.ts";
 
 type KeyOf = (item: never) => string;
 

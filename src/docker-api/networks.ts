@@ -1,7 +1,7 @@
 // Handles the Docker API's requests for networks.
 
-import type { NetworkView } from "#contract/networks.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { NetworkView } from "#contract/network/networks.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { HOST_NETWORK, splitStackLabel, withStackLabel } from "./conventions.ts";
 import { filterList, type FilterRules, hasLabel } from "./filters.ts";
 import { created, type DockerRequest, empty, findObject, type Handlers } from "./handler.ts";

@@ -1,7 +1,7 @@
 // Handles the Docker API's requests for nodes.
 
-import type { NodeView } from "#contract/nodes.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { defined, unlessEmpty } from "./conventions.ts";
 import { filterList, type FilterRules, hasLabel } from "./filters.ts";
 import { type DockerRequest, empty, findObject, type Handlers, isSet, versionOf } from "./handler.ts";

@@ -1,6 +1,6 @@
 // Lists every field of the Docker API's request bodies: its type, or why davit refuses it. Pure.
 
-import { MAX_CONFIG_BYTES } from "#contract/constants.ts";
+import { MAX_CONFIG_BYTES } from "#contract/base/constants.ts";
 import { fields, flag, fraction, integer, listOf, oneOf, refused, text, textMap, texts, textUpTo } from "./shapes.ts";
 import type { SwarmDataSpec, SwarmNetworkSpec, SwarmNodeSpec, SwarmServiceSpec } from "./swarm-types.ts";
 

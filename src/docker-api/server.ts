@@ -3,8 +3,8 @@
 
 import { lstatSync, rmSync } from "node:fs";
 import { connect } from "node:net";
-import { stageSocket } from "#api/private-socket.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { stageSocket } from "#api/server/private-socket.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { createDockerApi } from "./api.ts";
 import type { DockerApiOptions } from "./handler.ts";
 

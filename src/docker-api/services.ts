@@ -1,10 +1,10 @@
 // Handles the Docker API's requests for services.
 
-import type { ServiceDetailView, ServiceView } from "#contract/services.ts";
-import { deepEqual } from "#core/model/canonical.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { registryOf } from "#core/model/registry-key.ts";
-import { isJobMode, type ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceDetailView, ServiceView } from "#contract/services/services.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
+import { isJobMode, type ServiceSpec } from "#core/model/services/service-spec.ts";
 import { unlessMissing } from "./cluster-reader.ts";
 import { PULL_DIGEST } from "./conventions.ts";
 import { applyFilters, type FilterRules, hasLabel, parseFilters, parseJson } from "./filters.ts";

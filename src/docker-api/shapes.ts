@@ -3,7 +3,7 @@
 // Unknown fields are refused. No schema library is used, because this code runs in the CLI, and loading one takes
 // longer than most commands do. Pure.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 /** Returns the value with Docker's own field names and without nulls. Throws `invalid_input` or `not_supported`. */
 export type Shape = (value: unknown, path: string) => unknown;

@@ -1,7 +1,7 @@
 // Handles the Docker API's requests for tasks.
 
-import type { TaskView } from "#contract/tasks.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { type ServiceSpecs, unlessMissing } from "./cluster-reader.ts";
 import { withStackLabel } from "./conventions.ts";
 import { applyFilters, type FilterRules, hasLabel, parseFilters } from "./filters.ts";

@@ -1,10 +1,10 @@
 // Translates davit's specification of a service to Swarm's. Settings that Swarm cannot express are left out, and
 // merge.ts keeps them when a client sends the specification back in an update. Pure.
 
-import { deepEqual } from "#core/model/canonical.ts";
-import { isClusterImage, splitDigest, withTag } from "#core/model/image.ts";
-import { isIpv4, isIpv6 } from "#core/model/ip-address.ts";
-import type { ConfigMount, Mount, SecretMount } from "#core/model/mounts.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { isClusterImage, splitDigest, withTag } from "#core/model/services/image.ts";
+import { isIpv4, isIpv6 } from "#core/base/ip-address.ts";
+import type { ConfigMount, Mount, SecretMount } from "#core/model/services/mounts.ts";
 import {
   type Constraint,
   type ContainerSpec,
@@ -13,9 +13,9 @@ import {
   type PortSpec,
   type ServiceMode,
   type ServiceSpec,
-} from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
-import { parseConstraint, renderConstraint } from "#core/facts/constraint.ts";
+} from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
+import { parseConstraint, renderConstraint } from "#core/facts/nodes/constraint.ts";
 import {
   defined,
   HOST_NETWORK,

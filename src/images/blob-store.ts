@@ -6,8 +6,14 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
-import { blobsOf, digestHex, type ImageBlob, type ImageContent, UPLOAD_RESERVE_BYTES } from "#core/model/image.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
+import {
+  blobsOf,
+  digestHex,
+  type ImageBlob,
+  type ImageContent,
+  UPLOAD_RESERVE_BYTES,
+} from "#core/model/services/image.ts";
 import type { BlobSource } from "./config.ts";
 import { type ByteStream, readRange } from "./streams.ts";
 

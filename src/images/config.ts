@@ -1,7 +1,7 @@
 // Reads the platform and layers from an image's configuration. The data comes from users' files, so it is validated.
 
-import { DavitError } from "#core/model/errors.ts";
-import { blobsOf, DIGEST_PATTERN, type ImageBlob, type ImageContent, MAX_LAYERS } from "#core/model/image.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { blobsOf, DIGEST_PATTERN, type ImageBlob, type ImageContent, MAX_LAYERS } from "#core/model/services/image.ts";
 import { type ByteStream, readAsText } from "./streams.ts";
 
 /** The maximum size of a manifest or configuration. Registries have the same limit for manifests. */

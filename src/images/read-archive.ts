@@ -2,8 +2,8 @@
 // decompressed into one temporary file and looked up by digest, so no name in the archive is ever used as a path.
 
 import { posix } from "node:path";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { ImageBlob, ImageContent } from "#core/model/image.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { ImageBlob, ImageContent } from "#core/model/services/image.ts";
 import { type BlobSource, jsonField, MAX_JSON_BYTES, readImageContent, readJson } from "./config.ts";
 import { type ByteStream, decompressed } from "./streams.ts";
 import { tarEntries } from "./tar-entries.ts";

@@ -3,7 +3,7 @@
 // Other local users could push too, so every part is checked against the digests that Docker has named.
 
 import { createHash, randomUUID } from "node:crypto";
-import { MAX_IMAGE_BYTES } from "#core/model/image.ts";
+import { MAX_IMAGE_BYTES } from "#core/model/services/image.ts";
 import { jsonField, MAX_JSON_BYTES, readImageContent } from "./config.ts";
 import type { Archive } from "./read-archive.ts";
 import { type ByteStream, decompressed, inLargeChunks, limited, readAsText } from "./streams.ts";

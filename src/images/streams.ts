@@ -4,7 +4,7 @@
 import type { FileHandle } from "node:fs/promises";
 import { Readable, type Transform } from "node:stream";
 import { createGunzip, createGzip, createZstdDecompress } from "node:zlib";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 
 export type ByteStream = AsyncIterable<Uint8Array>;

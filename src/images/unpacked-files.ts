@@ -4,8 +4,8 @@
 import { createHash, type Hash } from "node:crypto";
 import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";
 import { join, posix } from "node:path";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { type ImageBlob, MAX_IMAGE_BYTES } from "#core/model/image.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { type ImageBlob, MAX_IMAGE_BYTES } from "#core/model/services/image.ts";
 import type { BlobSource } from "./config.ts";
 import { type ByteStream, decompressed, isCompressed, MAGIC_LENGTH, readRange } from "./streams.ts";
 

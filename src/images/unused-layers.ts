@@ -1,6 +1,6 @@
 // Deletes the layers that belong to no stored image from a coordinator's disk.
 
-import { blobsOf } from "#core/model/image.ts";
+import { blobsOf } from "#core/model/services/image.ts";
 import type { State } from "#core/model/world.ts";
 import type { BlobStore } from "./blob-store.ts";
 

@@ -4,7 +4,7 @@
 
 import { createHash } from "node:crypto";
 import { pack, type Pack } from "tar-stream";
-import { blobsOf, digestHex, type ImageContent, MANIFEST_TYPE, manifestOf } from "#core/model/image.ts";
+import { blobsOf, digestHex, type ImageContent, MANIFEST_TYPE, manifestOf } from "#core/model/services/image.ts";
 import type { BlobSource } from "./config.ts";
 import type { ByteStream } from "./streams.ts";
 

@@ -1,9 +1,9 @@
 // Converts the settings for autoscaling to a HorizontalPodAutoscaler. Pure.
 
-import { clampToBounds } from "#core/model/scale.ts";
-import type { ServiceContext } from "./context.ts";
-import type { Manifest } from "./manifest.ts";
-import { cpuQuantity } from "./quantities.ts";
+import { clampToBounds } from "#core/facts/services/scale.ts";
+import type { ServiceContext } from "./base/context.ts";
+import type { Manifest } from "./base/manifest.ts";
+import { cpuQuantity } from "./base/quantities.ts";
 
 /**
  * Returns a manifest only if the service scales by CPU usage, because Kubernetes cannot count requests. `addNote` warns

@@ -1,10 +1,10 @@
 // Builds the PersistentVolumeClaims of a stack, and the PersistentVolumes for its NFS shares. Pure.
 
-import type { VolumeSpec } from "#core/model/service-spec.ts";
-import { annotationsOf, type StackContext, findVolumeOrDefault } from "./context.ts";
-import { type ManifestFields, type Manifest, formatValue } from "./manifest.ts";
-import { dnsLabel, MAX_SUBDOMAIN_LENGTH, shortName } from "./names.ts";
-import type { NfsShare, VolumePlan } from "./volumes.ts";
+import type { VolumeSpec } from "#core/model/services/service-spec.ts";
+import { annotationsOf, type StackContext, findVolumeOrDefault } from "./base/context.ts";
+import { type ManifestFields, type Manifest, formatValue } from "./base/manifest.ts";
+import { dnsLabel, MAX_SUBDOMAIN_LENGTH, shortName } from "./base/names.ts";
+import type { NfsShare, VolumePlan } from "./base/volumes.ts";
 
 /**
  * Returns the standalone claims, which are not created from a StatefulSet's template. Leaves out the claims that are

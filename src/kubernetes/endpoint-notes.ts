@@ -2,7 +2,7 @@
 // differently: load balancing, draining, scale to zero, links and network policy. `spec.reach` holds the settings for
 // how clients reach the service. Pure.
 
-import type { ServiceContext } from "./context.ts";
+import type { ServiceContext } from "./base/context.ts";
 
 export function addEndpointNotes({ spec, addNote }: ServiceContext): void {
   const { endpointMode, balance, drainMs, policy } = spec.reach ?? {};

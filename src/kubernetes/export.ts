@@ -1,19 +1,25 @@
 // Converts a stack to the closest Kubernetes manifests. Every setting that cannot be converted gets a note, so nothing
 // is dropped silently. The output is deterministic. Pure.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { Dependency, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { Dependency, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { autoscalersOf } from "./autoscaler.ts";
 import { claimManifests } from "./claims.ts";
-import { configMaps } from "./configs.ts";
-import { createStackContext, type ServiceContext, type StackContext } from "./context.ts";
-import { environmentOf } from "./environment.ts";
+import { configMaps } from "./pod/configs.ts";
+import { createStackContext, type ServiceContext, type StackContext } from "./base/context.ts";
+import { environmentOf } from "./pod/environment.ts";
 import { addFunctionNotes, withoutBundles } from "./functions.ts";
 import { checkRoutes, ingressOf, addRouteNotes, routesTo } from "./ingress.ts";
-import { withoutUndefinedFields, type ExportResult, type ExportOptions, type Manifest, type Note } from "./manifest.ts";
-import { podMountsOf } from "./mounts.ts";
+import {
+  withoutUndefinedFields,
+  type ExportResult,
+  type ExportOptions,
+  type Manifest,
+  type Note,
+} from "./base/manifest.ts";
+import { podMountsOf } from "./pod/mounts.ts";
 import { networkPolicies } from "./network-policies.ts";
-import { priorityClasses } from "./priorities.ts";
+import { priorityClasses } from "./pod/priorities.ts";
 import { addEndpointNotes } from "./endpoint-notes.ts";
 import { type ServicePorts, servicePortsOf, servicesOf } from "./services.ts";
 import { workloadOf } from "./workload.ts";

@@ -1,9 +1,15 @@
 // Builds the Ingress that routes host names to the services of a stack. Pure.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { ServiceContext, StackContext } from "./context.ts";
-import { type ExportOptions, type IngressRoute, type Manifest, formatValue, type ManifestValue } from "./manifest.ts";
-import { dnsLabel, isSubdomain } from "./names.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { ServiceContext, StackContext } from "./base/context.ts";
+import {
+  type ExportOptions,
+  type IngressRoute,
+  type Manifest,
+  formatValue,
+  type ManifestValue,
+} from "./base/manifest.ts";
+import { dnsLabel, isSubdomain } from "./base/names.ts";
 import { type ServicePorts, onlyTcpPort } from "./services.ts";
 
 /** Returns the routes to a service: first those from the export options, then those from its spec. */

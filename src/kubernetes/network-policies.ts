@@ -2,9 +2,9 @@
 // open to all. If policies are turned off, every pod can reach every other; the export then warns if the Compose file
 // relies on isolation. Pure.
 
-import type { ServiceContext, StackContext } from "./context.ts";
-import { type Manifest, formatValue, type ManifestValue } from "./manifest.ts";
-import { NameAllocator, shortName } from "./names.ts";
+import type { ServiceContext, StackContext } from "./base/context.ts";
+import { type Manifest, formatValue, type ManifestValue } from "./base/manifest.ts";
+import { NameAllocator, shortName } from "./base/names.ts";
 import type { ServicePorts } from "./services.ts";
 
 const NAME_LABEL = "app.kubernetes.io/name";

@@ -3,7 +3,7 @@
 // or boolean. Pure.
 
 import { Document, isScalar, type Pair, Scalar, visit } from "yaml";
-import type { Manifest, Note } from "./manifest.ts";
+import type { Manifest, Note } from "./base/manifest.ts";
 
 /** The first line of every file that the export writes to a directory. */
 export const HEADER_LINE = "# Made by davit export --kubernetes.";

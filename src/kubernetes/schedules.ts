@@ -1,8 +1,8 @@
 // Converts the schedule of a job to the fields of a CronJob. Pure.
 
-import type { ConcurrencyPolicy } from "#core/model/job.ts";
-import type { ServiceContext } from "./context.ts";
-import { type ManifestFields, toSeconds } from "./manifest.ts";
+import type { ConcurrencyPolicy } from "#core/model/services/job.ts";
+import type { ServiceContext } from "./base/context.ts";
+import { type ManifestFields, toSeconds } from "./base/manifest.ts";
 
 const CONCURRENCY: Readonly<Record<ConcurrencyPolicy, string>> = {
   forbid: "Forbid",

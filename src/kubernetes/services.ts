@@ -2,11 +2,11 @@
 // Service is added if the published ports differ from the container ports. If no port is known, the Service is
 // headless, so its name resolves directly to the pods. Pure.
 
-import { isAnyAddress } from "#core/model/published-port.ts";
-import type { PortSpec } from "#core/model/service-spec.ts";
-import type { ServiceContext, StackContext } from "./context.ts";
-import type { ExportedPort, ManifestFields, IngressRoute, Manifest, ManifestValue } from "./manifest.ts";
-import { isDnsLabel } from "./names.ts";
+import { isAnyAddress } from "#core/model/network/published-port.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
+import type { ServiceContext, StackContext } from "./base/context.ts";
+import type { ExportedPort, ManifestFields, IngressRoute, Manifest, ManifestValue } from "./base/manifest.ts";
+import { isDnsLabel } from "./base/names.ts";
 
 /** The NodePort range of Kubernetes. The Compose loader uses the same range for "any free port". */
 const NODE_PORTS = { from: 30_000, to: 32_767 } as const;

@@ -1,12 +1,12 @@
 // Adds notes (warnings in the export) for the update, rollback and restart settings of a service that Kubernetes lacks
 // or handles differently. Pure.
 
-import { FENCING_TOKEN_VARIABLE } from "#core/model/fencing-token.ts";
-import { DEFAULT_TASK_LEASE_MS } from "#core/model/lease.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
-import type { ServiceContext } from "./context.ts";
-import { formatValue } from "./manifest.ts";
+import { FENCING_TOKEN_VARIABLE } from "#core/model/services/fencing-token.ts";
+import { DEFAULT_TASK_LEASE_MS } from "#core/model/nodes/lease.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
+import type { ServiceContext } from "./base/context.ts";
+import { formatValue } from "./base/manifest.ts";
 
 /** davit's defaults, which need no note. */
 const DEFAULT_MONITOR_MS = 5_000;

@@ -2,12 +2,12 @@
 // local disk), a DaemonSet, a Job or a CronJob. The update policy becomes the update strategy, and differences in
 // behaviour get a note for the user. Pure.
 
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { claimTemplate } from "./claims.ts";
-import { annotationsOf, type ServiceContext, type StackContext } from "./context.ts";
-import { type ManifestFields, type Manifest, toSeconds, nonEmpty } from "./manifest.ts";
-import type { PodMounts } from "./mounts.ts";
-import { type PodInput, podTemplateOf } from "./pod.ts";
+import { annotationsOf, type ServiceContext, type StackContext } from "./base/context.ts";
+import { type ManifestFields, type Manifest, toSeconds, nonEmpty } from "./base/manifest.ts";
+import type { PodMounts } from "./pod/mounts.ts";
+import { type PodInput, podTemplateOf } from "./pod/pod.ts";
 import { scheduleOf } from "./schedules.ts";
 import { addUpdateNotes } from "./update-notes.ts";
 

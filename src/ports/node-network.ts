@@ -2,7 +2,7 @@
 // node. The mesh, firewall, DNS resolver and ingress each have a controller, which gets the whole `NetworkView` and
 // reconciles its own part idempotently. The simulator replaces all of these controllers.
 
-import type { NodeId, ServiceId, TaskId } from "#core/model/ids.ts";
+import type { NodeId, ServiceId, TaskId } from "#core/base/ids.ts";
 import type { NodeStatus } from "#core/model/records.ts";
 import type {
   CertificateRoutes,
@@ -11,7 +11,7 @@ import type {
   MeshRoutes,
   NetworkRoutes,
   ServiceRoutes,
-} from "#core/model/routes.ts";
+} from "#core/model/network/routes.ts";
 import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
 
 /**

@@ -1,8 +1,8 @@
 // Defines what a member of a pair (a primary coordinator and its standby) needs from the outside world: its own copy of
 // the database, and connections to the other member and to the agents.
 
-import type { StoredImage } from "#core/model/image.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { IssuerKey, Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { PairReply, PairRequest } from "#core/pair/messages.ts";

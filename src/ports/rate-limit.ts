@@ -1,7 +1,7 @@
 // Lets a command wait until a host accepts connections again. The code that dials only reports the limit, because its
 // caller may have another host to try, and knows how to tell the user.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Clock } from "./clock.ts";
 
 export class RateLimitError extends DavitError {

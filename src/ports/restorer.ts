@@ -1,7 +1,7 @@
 // Defines how the CLI restores a coordinator's data from a backup: it gets a preview first, then applies the restore.
 // The coordinator's code implements this interface.
 
-import type { BackupManifest } from "#core/model/backup.ts";
+import type { BackupManifest } from "#core/model/cluster/backup.ts";
 import type { StandbySetup } from "#core/pair/set-up.ts";
 
 export type RestoreRequest = {

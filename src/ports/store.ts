@@ -2,9 +2,9 @@
 // queue ensures that only one commit runs at a time.
 
 import type { AuditDraft, AuditEntry, Change, DavitEvent, EventDraft, RecordKind } from "#core/model/records.ts";
-import type { DeniedRequest } from "#core/model/denied-requests.ts";
+import type { DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import type { MutableState } from "#core/model/world.ts";
-import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 
 /**
  * A condition for a commit: the record's version number must equal `index`. An `index` of 0 means that the record must

@@ -1,9 +1,9 @@
 // Defines the messages between the Store (open.ts) and the worker thread that owns the database. Every request gets
 // exactly one reply with the same id.
 
-import type { ErrorCode } from "#core/model/errors.ts";
-import type { DeniedRequest } from "#core/model/denied-requests.ts";
-import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { ErrorCode } from "#core/base/errors.ts";
+import type { DeniedRequest } from "#core/facts/access/denied-requests.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { RecordKind } from "#core/model/records.ts";
 import type { PairRecord } from "#core/pair/pair-record.ts";
 import type { RecordedWrite } from "#ports/pair.ts";

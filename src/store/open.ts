@@ -2,8 +2,8 @@
 // replies in order.
 
 import { mkdirSync } from "node:fs";
-import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { RecordKind } from "#core/model/records.ts";
 import { emptyState } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";

@@ -1,7 +1,7 @@
 // Builds a backup: a gzipped tar archive with the database, the key that decrypts its secrets, and a manifest with
 // their checksums.
 
-import { BACKUP_FORMAT, type BackupManifest, MANIFEST_NAME, type PackedBackup } from "#core/model/backup.ts";
+import { BACKUP_FORMAT, type BackupManifest, MANIFEST_NAME, type PackedBackup } from "#core/model/cluster/backup.ts";
 
 /** The fastest gzip level. The database is mostly JSON, so even this level compresses it to a fifth of its size. */
 const COMPRESSION_LEVEL = 1;

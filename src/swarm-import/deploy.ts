@@ -1,7 +1,7 @@
 // Translates a Swarm service's mode, placement, resources, policies and ports to Compose keys. Values that equal
 // davit's defaults are left out. Pure.
 
-import { supportsAnyPlatform } from "#core/facts/constraint.ts";
+import { supportsAnyPlatform } from "#core/facts/nodes/constraint.ts";
 import type {
   SwarmMode,
   SwarmNode,

@@ -6,8 +6,8 @@ import { renderComposeValue } from "#compose/render.ts";
 import type { ReadFile } from "#compose/tree/disk.ts";
 import { renderProblem } from "#compose/tree/node.ts";
 import { checkStack } from "#core/commands/checks/check-spec.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { idSourceFrom } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { idSourceFrom } from "#core/base/ids.ts";
 import type { Translation } from "./translate.ts";
 import type { Fields } from "./values.ts";
 

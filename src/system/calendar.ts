@@ -4,8 +4,8 @@
 // without fixed hours ("every ten minutes") keeps its interval through both changes.
 
 import { Cron } from "croner";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { JobSchedule, NextRunTime } from "#core/model/job.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { JobSchedule, NextRunTime } from "#core/model/services/job.ts";
 
 /** Size limit of the cache of parsed schedules. The planner evaluates the same few schedules repeatedly. */
 const MAX_CACHED_SCHEDULES = 1_000;

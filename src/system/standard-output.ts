@@ -1,6 +1,6 @@
 // Writes to standard output and reports a failed write. The error would otherwise be lost when the process exits.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 /**
  * Resolves once the data is written, and rejects if it cannot be written. Exits silently if the reader has closed the

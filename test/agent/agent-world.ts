@@ -2,13 +2,13 @@
 // the agent, as systemd would, or reboot its host.
 
 import type { AgentFrame } from "#core/protocol/frames.ts";
-import { asId, type TaskId } from "#core/model/ids.ts";
+import { asId, type TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { NodeAssignment, TaskAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
 import type { ConnectionCounter, NetworkController } from "#ports/node-network.ts";
 import type { Signer, Verifier } from "#ports/signer.ts";
 import { createHasher } from "#system/hasher.ts";
-import { AgentCore } from "#workers/agent/agent-core.ts";
+import { AgentCore } from "#workers/agent/control/agent-core.ts";
 import { bridgeOptions } from "#workers/agent/engine/bridge-options.ts";
 import type { ListeningSocket } from "#workers/agent/host/listening.ts";
 import type { ProbeResult } from "#workers/agent/tasks/prober.ts";

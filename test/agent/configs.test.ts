@@ -3,8 +3,8 @@
 
 import { createHash } from "node:crypto";
 import { beforeAll, describe, expect, test } from "vitest";
-import { encodeFolder, type FolderEntry } from "#core/model/folder-contents.ts";
-import type { ConfigMount } from "#core/model/mounts.ts";
+import { encodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
+import type { ConfigMount } from "#core/model/services/mounts.ts";
 import { type AgentFrame, CONFIG_PART_CHARS } from "#core/protocol/frames.ts";
 import { CHUNK_TIMEOUT_MS } from "#workers/agent/state/config-fetcher.ts";
 import { assignStateToNode } from "#workers/agent/state/identity.ts";

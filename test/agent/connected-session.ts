@@ -1,6 +1,6 @@
 // Defines a test fixture: the real agent session, connected to the real coordinator session with real keys.
 
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { AgentWorld } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys } from "./coordinator-side.ts";
 

@@ -2,10 +2,10 @@
 // Several instances can share one key, to simulate coordinator restarts or a stale coordinator that runs on a copy of
 // the data.
 
-import { type EpochHistory, LEASE_MS } from "#core/model/lease.ts";
-import { asId } from "#core/model/ids.ts";
+import { type EpochHistory, LEASE_MS } from "#core/model/nodes/lease.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Node, TaskStatus } from "#core/model/records.ts";
-import type { Routes } from "#core/model/routes.ts";
+import type { Routes } from "#core/model/network/routes.ts";
 import type { Assignments } from "#core/model/assignments.ts";
 import type { Claims } from "#ports/signer.ts";
 import { createIssuerKey, type IssuerKeyPair } from "#auth/keys.ts";

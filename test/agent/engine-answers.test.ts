@@ -7,7 +7,7 @@ import { afterEach, expect, test } from "vitest";
 import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { DockerVolumes } from "#workers/agent/engine/docker-volumes.ts";
 import { EngineHttp } from "#workers/agent/engine/http-client.ts";
-import { MAX_IMAGE_VOLUMES } from "#core/model/mounts.ts";
+import { MAX_IMAGE_VOLUMES } from "#core/model/services/mounts.ts";
 import { readLastLogLines } from "#workers/agent/engine/run-command.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";

@@ -4,7 +4,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import { liveContainers } from "#workers/agent/host/live-containers.ts";
 import { NodeInfoReader } from "#workers/agent/host/node-info.ts";

@@ -2,7 +2,7 @@
 // newer epoch must be the one that is stored in the end.
 
 import { describe, expect, test } from "vitest";
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import { EpochStore } from "#workers/agent/session/epoch-store.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 import { MemoryDisk } from "#test/fakes/memory-disk.ts";

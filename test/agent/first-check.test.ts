@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { HealthSpec } from "#core/model/service-spec.ts";
+import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const HEALTH: HealthSpec = {

@@ -7,10 +7,10 @@ import { encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts
 import { splitReference } from "#workers/agent/engine/image-reference.ts";
 import { tailOfText, MAX_OUTPUT_BYTES } from "#workers/agent/engine/run-command.ts";
 import { LogFrameDecoder, readJsonLines } from "#workers/agent/engine/streams.ts";
-import { LogLineSplitter, MAX_LINE_CHARS } from "#workers/agent/http/log-lines.ts";
+import { LogLineSplitter, MAX_LINE_CHARS } from "#workers/agent/logs/log-lines.ts";
 import { startFailureReason, takenPort } from "#workers/agent/plan/reasons.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
-import { registryOf } from "#core/model/registry-key.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
 
 function cut(bytes: Uint8Array, at: readonly number[]): readonly Uint8Array[] {
   const places = [...at.map((place) => place % (bytes.length + 1)), bytes.length].toSorted((a, b) => a - b);

@@ -4,8 +4,8 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFi
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { SNAPSHOT_ARGUMENTS, SNAPSHOT_FOLDER } from "#core/model/function-files.ts";
-import { applySqliteCopies } from "#workers/agent/volumes/backup/sqlite-copies.ts";
+import { SNAPSHOT_ARGUMENTS, SNAPSHOT_FOLDER } from "#core/model/functions/function-files.ts";
+import { applySqliteCopies } from "#workers/agent/volumes/moment/sqlite-copies.ts";
 
 const RUNTIME = [process.execPath, join(import.meta.dirname, "..", "..", "src", "main.ts"), "run-function"];
 

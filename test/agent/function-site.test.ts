@@ -5,10 +5,10 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { findHeaders, findRedirect, parseHeaders, parseRedirects } from "#core/model/site-rules.ts";
-import { findImmutable, findLasting } from "#workers/agent/function/hashed-names.ts";
-import { OtherVersions } from "#workers/agent/function/other-versions.ts";
-import { listFiles, StaticFiles } from "#workers/agent/function/static-files.ts";
+import { findHeaders, findRedirect, parseHeaders, parseRedirects } from "#core/model/functions/site-rules.ts";
+import { findImmutable, findLasting } from "#workers/function/hashed-names.ts";
+import { OtherVersions } from "#workers/function/other-versions.ts";
+import { listFiles, StaticFiles } from "#workers/function/static-files.ts";
 
 const SITE = {
   "index.html": "home",

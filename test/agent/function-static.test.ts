@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { listFiles, StaticFiles } from "#workers/agent/function/static-files.ts";
+import { listFiles, StaticFiles } from "#workers/function/static-files.ts";
 
 const SCRIPT = "console.log(1);\n".repeat(100);
 const FILES = {

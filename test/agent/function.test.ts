@@ -4,11 +4,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseLibraryPaths } from "#workers/agent/engine/function-engine.ts";
-import type { Handlers } from "#workers/agent/function/bundle.ts";
-import { BackgroundTasks, createHandler } from "#workers/agent/function/handler.ts";
-import { parseCallers, findKillReason } from "#workers/agent/function/kill-reason.ts";
-import { clientAddressOf, withClientUrl } from "#workers/agent/function/client-request.ts";
-import { startTimeout, Upload } from "#workers/agent/function/upload.ts";
+import type { Handlers } from "#workers/function/bundle.ts";
+import { BackgroundTasks, createHandler } from "#workers/function/handler.ts";
+import { parseCallers, findKillReason } from "#workers/function/kill-reason.ts";
+import { clientAddressOf, withClientUrl } from "#workers/function/client-request.ts";
+import { startTimeout, Upload } from "#workers/function/upload.ts";
 
 function serving(fetch: NonNullable<Handlers["fetch"]>) {
   const lines: string[] = [];

@@ -2,7 +2,7 @@
 // block a task forever.
 
 import { describe, expect, test } from "vitest";
-import type { ContainerSpec, Hook } from "#core/model/service-spec.ts";
+import type { ContainerSpec, Hook } from "#core/model/services/service-spec.ts";
 import { EngineError, type ExecRequest } from "#ports/container-engine.ts";
 import { POST_START_TIMEOUT_MS } from "#workers/agent/tasks/hooks.ts";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";

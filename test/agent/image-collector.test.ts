@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { ResolveImageResponse } from "#core/protocol/image-calls.ts";
-import { ImagePruner, isSpaceShort, KEEP_UNUSED_MS, selectImagesToPrune } from "#workers/agent/tasks/image-pruner.ts";
+import { ImagePruner, isSpaceShort, KEEP_UNUSED_MS, selectImagesToPrune } from "#workers/agent/images/image-pruner.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 

@@ -1,7 +1,7 @@
 // Tests when the agent freezes and thaws the task of a service that sleeps lightly.
 
 import { expect, test } from "vitest";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { type Freezer, LightSleep, type RunningContainer } from "#workers/agent/sleep/light-sleep.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";

@@ -2,7 +2,7 @@
 // on a device without a battery.
 
 import { expect, test } from "vitest";
-import { ImagePruner } from "#workers/agent/tasks/image-pruner.ts";
+import { ImagePruner } from "#workers/agent/images/image-pruner.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { type AgentWorld, IMAGE, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";

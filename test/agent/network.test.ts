@@ -3,9 +3,9 @@
 
 import { beforeAll, describe, expect, test } from "vitest";
 import { FIRST_PROTOCOL } from "#core/model/features.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
-import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/routes.ts";
-import { asId, type TaskId } from "#core/model/ids.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
+import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/network/routes.ts";
+import { asId, type TaskId } from "#core/base/ids.ts";
 import { createVerifier } from "#auth/verifier.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import type { PeerLinks } from "#ports/peer-links.ts";

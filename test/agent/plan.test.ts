@@ -4,7 +4,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { stateRank } from "#core/assignments/merge-status.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { DesiredState, TaskStatus } from "#core/model/records.ts";
 import { planAgent } from "#workers/agent/plan/plan-agent.ts";
 import { firstRun } from "#workers/agent/plan/transitions.ts";

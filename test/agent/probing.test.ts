@@ -1,7 +1,7 @@
 // Tests when a container is probed and how the results determine its health, using a fake clock.
 
 import { expect, test } from "vitest";
-import type { HealthSpec } from "#core/model/service-spec.ts";
+import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import type { ProbeTarget } from "#workers/agent/plan/types.ts";
 import { Prober } from "#workers/agent/tasks/prober.ts";
 import { FakeClock, settle } from "#test/fakes/fake-clock.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { parseCgroups } from "#workers/agent/host/usage.ts";
-import type { RunHostCommand } from "#workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
 import { type HostEntry, visibleHostPaths } from "#workers/agent/program/host-files.ts";
 import { execProblem } from "#workers/agent/program/systemd-driver.ts";
 import { limitsCommand, programCommand, type ProgramUnit } from "#workers/agent/program/units.ts";

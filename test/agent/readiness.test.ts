@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { readinessPortsOf, withExposedPorts } from "#core/assignments/readiness-ports.ts";
-import type { PortSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import type { PortSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { ReadinessPorts, TaskAssignment } from "#core/model/assignments.ts";
 import { readListenersOfProcess, readSocketCounters } from "#workers/agent/host/listening.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";

@@ -1,8 +1,8 @@
 // Tests the limits at which a node's disk and memory count as low, and when the agent checks its conditions.
 
 import { expect, test } from "vitest";
-import { conditionLabels, describeCondition } from "#core/model/node-conditions.ts";
-import { ConditionMonitor } from "#workers/agent/host/condition-monitor.ts";
+import { conditionLabels, describeCondition } from "#core/model/nodes/node-conditions.ts";
+import { ConditionMonitor } from "#workers/agent/monitors/condition-monitor.ts";
 import { type Capacity, diskPressure, memoryPressure } from "#workers/agent/host/resource-pressure.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 

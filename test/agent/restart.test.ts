@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { RestartPolicy } from "#core/model/service-spec.ts";
+import type { RestartPolicy } from "#core/model/services/service-spec.ts";
 import { decideRetry, type EndedAttempt, STABLE_RUN_MS, RETRY_DELAY_MIN_MS } from "#workers/agent/plan/restart.ts";
 import { firstRun } from "#workers/agent/plan/transitions.ts";
 import type { TaskRun } from "#workers/agent/plan/types.ts";

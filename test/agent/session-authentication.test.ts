@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { createIssuerKey } from "#auth/keys.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Claims } from "#ports/signer.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";

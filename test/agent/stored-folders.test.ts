@@ -6,8 +6,8 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { MAX_LAYERS } from "#core/model/image.ts";
-import { decodeIndex, type LocalEntry, type PackedFolder, packFolder } from "#core/model/stored-folder.ts";
+import { MAX_LAYERS } from "#core/model/services/image.ts";
+import { decodeIndex, type LocalEntry, type PackedFolder, packFolder } from "#core/model/volumes/stored-folder.ts";
 import { FOLDER_WAIT_MS, NodeFolders } from "#workers/agent/images/node-folders.ts";
 import { ConfigFetcher } from "#workers/agent/state/config-fetcher.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { createVerifier } from "#auth/verifier.ts";
-import { asId } from "#core/model/ids.ts";
-import { blobsOf, referenceOf, type StoredImage } from "#core/model/image.ts";
+import { asId } from "#core/base/ids.ts";
+import { blobsOf, referenceOf, type StoredImage } from "#core/model/services/image.ts";
 import { readArchive } from "#images/read-archive.ts";
 import { manifestDigest } from "#images/write-archive.ts";
 import type { DownloadProgress, EngineImage } from "#ports/container-engine.ts";
@@ -24,7 +24,7 @@ import type { Node } from "#core/model/records.ts";
 import type { AgentRequest } from "#core/protocol/agent-api.ts";
 import { BlobStore } from "#images/blob-store.ts";
 import { decompressed } from "#images/streams.ts";
-import { PIECE_BYTES } from "#ssh/bootstrap/binary-pieces.ts";
+import { PIECE_BYTES } from "#ssh/install/binary-pieces.ts";
 import { StagedImages } from "#workers/agent/images/staged-images.ts";
 
 /** A fake engine that keeps the archives that it loads. */

@@ -2,7 +2,7 @@
 // incompatible.
 
 import { beforeAll, expect, test } from "vitest";
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
 const CHAIN: EpochHistory = [{ epoch: 1, nonce: "a" }];

@@ -17,10 +17,10 @@ import { tmpdir } from "node:os";
 import { join, posix } from "node:path";
 import { array, assert as check, constantFrom, nat, property, record } from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { readFolder } from "#cli/read-folder.ts";
-import { decodeFolder, encodeFolder, type FolderEntry } from "#core/model/folder-contents.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { writeFolder } from "#workers/agent/state/write-folder.ts";
+import { readFolder } from "#compose/local/read-folder.ts";
+import { decodeFolder, encodeFolder, type FolderEntry } from "#core/model/volumes/folder-contents.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { writeFolder } from "#workers/agent/os/write-folder.ts";
 
 let here: string;
 let there: string;

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { createIssuerKey } from "#auth/keys.ts";
 import { createSigner } from "#auth/signer.ts";
 import { createClient } from "#client/client.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Claims } from "#ports/signer.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve, type Serving } from "./serving.ts";

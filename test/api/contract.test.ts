@@ -2,9 +2,9 @@
 
 import { z } from "@hono/zod-openapi";
 import { describe, expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
+import { progressView } from "#api/views/services/progress.ts";
 import { ENDPOINTS } from "#contract/api.ts";
-import { progressSchema } from "#contract/system.ts";
+import { progressSchema } from "#contract/cluster/system.ts";
 import { populateCluster, ownCertificate } from "./populate-cluster.ts";
 import { serve } from "./serving.ts";
 

@@ -1,7 +1,7 @@
 // Tests that requests to the API do not wait for edge nodes that have nothing to do with them, or do not answer.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { templateFor, withSites } from "#test/fakes/sites.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -1,8 +1,8 @@
 // Tests the responses of the API's endpoints.
 
 import { describe, expect, test } from "vitest";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 

@@ -1,7 +1,7 @@
 // Tests what a deployment asks the nodes before it decides: their ports in use, and their Docker volumes.
 
 import { expect, test } from "vitest";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, refusal, serve } from "./serving.ts";

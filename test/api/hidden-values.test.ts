@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import type { StackSpec } from "#core/model/service-spec.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve } from "./serving.ts";
 

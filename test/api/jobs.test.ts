@@ -2,8 +2,8 @@
 // with a reason.
 
 import { describe, expect, test } from "vitest";
-import type { JobSpec } from "#core/model/job.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { JobSpec } from "#core/model/services/job.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";

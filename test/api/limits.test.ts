@@ -3,12 +3,12 @@
 
 import { connect, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { IdempotencyCache } from "#api/idempotency-cache.ts";
-import { MAX_REQUESTS_PER_TOKEN } from "#api/limits.ts";
-import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "#api/request-body.ts";
-import type { ApiContext } from "#api/context.ts";
+import { IdempotencyCache } from "#api/server/idempotency-cache.ts";
+import { MAX_REQUESTS_PER_TOKEN } from "#api/server/limits.ts";
+import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "#api/server/request-body.ts";
+import type { ApiContext } from "#api/server/context.ts";
 import type { DavitClient } from "#client/types.ts";
-import type { LogMessage } from "#contract/tasks.ts";
+import type { LogMessage } from "#contract/services/tasks.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { collect, deploy, serve, type Serving, until } from "./serving.ts";

@@ -1,8 +1,8 @@
 // Tests the limit on the firewall rules and DNS entries that a stack adds to every node.
 
 import { expect, test } from "vitest";
-import type { StackSpec } from "#contract/service-spec.ts";
-import { countNetworkRules } from "#core/facts/network-rules.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
+import { countNetworkRules } from "#core/facts/network/network-rules.ts";
 import { stack } from "./confined/set-up.ts";
 import { deploy, refusal, serve } from "./serving.ts";
 

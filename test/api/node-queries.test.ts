@@ -1,11 +1,11 @@
 // Tests that read requests cannot use up the nodes' streams, and that a viewer makes davit install nothing.
 
 import { expect, test } from "vitest";
-import type { Actor } from "#api/context.ts";
-import { NodeStreamLimits, RequestLimits } from "#api/limits.ts";
-import { NodeQueries } from "#api/node-queries.ts";
+import type { Actor } from "#api/server/context.ts";
+import { NodeStreamLimits, RequestLimits } from "#api/server/limits.ts";
+import { NodeQueries } from "#api/server/node-queries.ts";
 import { scopesOfRole, scopesOfToken } from "#auth/roles.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Role, UserToken } from "#core/model/records.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";

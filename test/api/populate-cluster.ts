@@ -2,7 +2,7 @@
 
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
-import type { CertificateRequest } from "#contract/ingress.ts";
+import type { CertificateRequest } from "#contract/network/ingress.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { deploy, type Serving } from "./serving.ts";

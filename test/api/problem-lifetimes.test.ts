@@ -2,11 +2,11 @@
 // depend on both.
 
 import { expect, onTestFinished, test } from "vitest";
-import type { ClusterProblem } from "#contract/status.ts";
-import { withFailureHistory } from "#core/facts/crash-loops.ts";
-import { DiskFullError } from "#core/model/errors.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { withFailureHistory } from "#core/facts/services/crash-loops.ts";
+import { DiskFullError } from "#core/base/errors.ts";
 import type { Task, TaskStatus } from "#core/model/records.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";

@@ -2,9 +2,9 @@
 // while there is something to wait for.
 
 import { expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
-import { RoutePropagation } from "#api/route-propagation.ts";
-import { asId } from "#core/model/ids.ts";
+import { progressView } from "#api/views/services/progress.ts";
+import { RoutePropagation } from "#api/views/services/route-propagation.ts";
+import { asId } from "#core/base/ids.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const two = { kind: "replicated", replicas: 2 } as const;

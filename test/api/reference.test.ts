@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { ENDPOINTS } from "#contract/api.ts";
-import type { AnyEndpoint } from "#contract/endpoint.ts";
+import type { AnyEndpoint } from "#contract/base/endpoint.ts";
 
 const PAGE = join(import.meta.dirname, "../../docs/api.md");
 const MARKER = "<!-- generated from src/contract by test/api/reference.test.ts -->";

@@ -2,8 +2,8 @@
 // refusals, and the version history.
 
 import { describe, expect, test } from "vitest";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
-import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";

@@ -1,11 +1,11 @@
 // Tests how long a change waits for the nodes to serve its HTTP routes, and what it says about those that do not.
 
 import { expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
-import { RoutePropagation } from "#api/route-propagation.ts";
-import { checkRoutesServed } from "#cli/wait-errors.ts";
-import type { ProgressView } from "#contract/system.ts";
-import { asId } from "#core/model/ids.ts";
+import { progressView } from "#api/views/services/progress.ts";
+import { RoutePropagation } from "#api/views/services/route-propagation.ts";
+import { checkRoutesServed } from "#cli/operations/wait/wait-errors.ts";
+import type { ProgressView } from "#contract/cluster/system.ts";
+import { asId } from "#core/base/ids.ts";
 import type { AppliedGenerations } from "#core/model/world.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 

@@ -2,8 +2,8 @@
 // contains a value.
 
 import { describe, expect, test } from "vitest";
-import { MAX_SECRET_BYTES } from "#contract/constants.ts";
-import type { ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { MAX_SECRET_BYTES } from "#contract/base/constants.ts";
+import type { ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { confinedTo } from "./confined/set-up.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";

@@ -3,9 +3,9 @@
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
-import type { EventView, ProgressView } from "#contract/system.ts";
-import type { LogMessage } from "#contract/tasks.ts";
-import { DavitError } from "#core/model/errors.ts";
+import type { EventView, ProgressView } from "#contract/cluster/system.ts";
+import type { LogMessage } from "#contract/services/tasks.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { UNTIL_DONE } from "#test/fakes/world-model.ts";

@@ -1,7 +1,7 @@
 // Tests how the API's views show times.
 
 import { expect, test } from "vitest";
-import { toIsoTime } from "#api/view-helpers.ts";
+import { toIsoTime } from "#api/views/base/view-helpers.ts";
 
 test.each([
   [1_500, "1970-01-01T00:00:01.500Z"],

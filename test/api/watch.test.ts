@@ -4,8 +4,8 @@
 import { expect, onTestFinished, test } from "vitest";
 import { readEvents, type ServerEvent } from "#client/sse.ts";
 import { createTransport } from "#client/transport.ts";
-import type { EventView } from "#contract/system.ts";
-import { watch, type WatchState } from "#contract/watch.ts";
+import type { EventView } from "#contract/cluster/system.ts";
+import { watch, type WatchState } from "#contract/cluster/watch.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { populateCluster } from "./populate-cluster.ts";
 import { collect, refusal, serve, type Serving, until } from "./serving.ts";

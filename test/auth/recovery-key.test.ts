@@ -9,7 +9,7 @@ import {
   recoveryPassword,
   encryptStateBackup,
 } from "#auth/recovery-key.ts";
-import type { StateBackupHeader } from "#core/model/state-backup.ts";
+import type { StateBackupHeader } from "#core/model/cluster/state-backup.ts";
 import { createSystemRandom } from "#system/random.ts";
 
 const HEADER: StateBackupHeader = {

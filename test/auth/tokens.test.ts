@@ -7,7 +7,7 @@ import { isAllowed, mayDeployAnyStack, scopesOfRole } from "#auth/roles.ts";
 import { encrypt, decrypt } from "#auth/encryption.ts";
 import { createSigner } from "#auth/signer.ts";
 import { createVerifier } from "#auth/verifier.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Claims } from "#ports/signer.ts";
 
 const CLAIMS: Claims = {

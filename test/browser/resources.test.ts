@@ -1,8 +1,8 @@
 // Tests the dashboard's pages for stacks, functions, routes, secrets, images and backups in a real browser.
 
 import { expect, test } from "vitest";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { expectText, navigate, submitDialog, terminalOf } from "./chromium.ts";
@@ -15,7 +15,7 @@ import {
   useCurrentAgents,
 } from "./resources.ts";
 import { createShopOpener } from "./shop.ts";
-import { recordRunFailure } from "#core/commands/volumes/backup-results.ts";
+import { recordRunFailure } from "#core/commands/backups/backup-results.ts";
 
 const openShop = createShopOpener();
 

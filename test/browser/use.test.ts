@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { deploy } from "#test/api/serving.ts";
 import { runDashboard } from "#test/dashboard/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -7,7 +7,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import { createAcmeIssuer } from "#certificates/acme.ts";
 import { renewalId, renewalIdOf } from "#certificates/inspect.ts";
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { ChallengeResponse } from "#ports/certificate-issuer.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 

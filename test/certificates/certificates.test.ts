@@ -5,7 +5,7 @@ import { X509Certificate } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { inspectCertificate } from "#certificates/inspect.ts";
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 const NOW = Date.UTC(2026, 10, 25);
 const YEAR = 365 * 86_400_000;

@@ -1,7 +1,7 @@
 // Tests that the limits on the cluster's tokens and grants do not look like a failure that passes by itself.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { grant } from "#test/api/confined/set-up.ts";
 import { serve, type Serving } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";

@@ -2,8 +2,8 @@
 // whether it shows one moment.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
-import type { Snapshot, VolumeBackup } from "#core/model/volume-backup.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Snapshot, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import { localProject } from "./local-project.ts";
 
 const backedUp = (keys: object = {}) => ({ "x-davit": { backup: { repository: "/mnt/nas", ...keys } } });

@@ -3,9 +3,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { connectTo } from "#cli/connect.ts";
-import { findRunSource } from "#cli/project/run-source.ts";
-import { hashSources } from "#cli/stack/sources-hash.ts";
+import { connectTo } from "#cli/connection/connect.ts";
+import { findRunSource } from "#cli/commands/services/run-source.ts";
+import { hashSources } from "#cli/operations/images/sources-hash.ts";
 import { createClient } from "#client/client.ts";
 import type { BuildSpec } from "#compose/spec/build.ts";
 import { VERSION_HISTORY_LIMIT } from "#core/model/records.ts";

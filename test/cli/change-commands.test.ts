@@ -1,8 +1,8 @@
 // Tests the effects and the output of the CLI commands that change nodes, registries, tokens and stacks.
 
 import { describe, expect, test } from "vitest";
-import { nodeViews } from "#api/node-views.ts";
-import { renderNodes } from "#cli/node/commands.ts";
+import { nodeViews } from "#api/views/nodes/node-views.ts";
+import { renderNodes } from "#cli/commands/nodes/commands.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve, until } from "#test/api/serving.ts";
 import { UNTIL_DONE } from "#test/fakes/world-model.ts";

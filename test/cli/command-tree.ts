@@ -2,8 +2,8 @@
 
 import type { Command, RouteMap } from "@stricli/core";
 import { buildCli } from "#cli/app.ts";
-import type { CliContext } from "#cli/context.ts";
-import { flagRow } from "#cli/help.ts";
+import type { CliContext } from "#cli/base/context.ts";
+import { flagRow } from "#cli/help/help.ts";
 
 export type Target = Command<CliContext> | RouteMap<CliContext>;
 /** `names` is the flag with its short form, such as ["-f", "--file"]. `usage` is "--file FILE". */

@@ -4,7 +4,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { NodeMetrics } from "#core/model/world.ts";
 import { until } from "#test/api/serving.ts";
 import { template } from "#test/fakes/world-model.ts";

@@ -4,9 +4,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { connectTo, socketTarget } from "#cli/connect.ts";
+import { connectTo, socketTarget } from "#cli/connection/connect.ts";
 import { createClient } from "#client/client.ts";
-import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { makeKey, startFakeHost } from "#test/ssh/fake-host.ts";
 
 async function setUp(knownKey?: string) {

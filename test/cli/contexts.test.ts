@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { isNamedOrRemote } from "#cli/clusters/choose-cluster.ts";
+import { isNamedOrRemote } from "#cli/connection/choose-cluster.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 

@@ -3,7 +3,7 @@
 
 import { createHash } from "node:crypto";
 import { gunzipSync } from "node:zlib";
-import type { CoordinatorHost } from "#cli/context.ts";
+import type { CoordinatorHost } from "#cli/base/context.ts";
 import type { ExecOptions } from "#ports/host-shell.ts";
 
 /** A fake binary that starts like an x64 ELF header (see elf(5)). */

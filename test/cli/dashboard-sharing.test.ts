@@ -3,9 +3,9 @@
 
 import { expect, test } from "vitest";
 import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { neededCertificates } from "#core/ingress/plan-certificates.ts";
-import type { IngressSpec } from "#core/model/ingress.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { createHasher } from "#system/hasher.ts";
 import { deploy, refusal, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { createClient } from "#client/client.ts";
 import type { DavitClient } from "#client/types.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
 import { Harness } from "./harness.ts";

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { decryptCommand } from "#cli/stack/decrypt.ts";
+import { decryptCommand } from "#cli/operations/deploy/decrypt.ts";
 
 const WITH_KEY = "age-encryption.org/v1\n-> X25519 abc\n";
 const WITH_PASSPHRASE = "age-encryption.org/v1\n-> scrypt abcdefghijklmnopqrstuv 18\n";

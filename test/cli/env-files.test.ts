@@ -3,7 +3,7 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { findRunSource } from "#cli/project/run-source.ts";
+import { findRunSource } from "#cli/commands/services/run-source.ts";
 import { localProject } from "./local-project.ts";
 
 const FILES = { ".env": "DB=production", ".env.staging": "DB=staging\nCOMPOSE_PROJECT_NAME=staging" };

@@ -2,7 +2,7 @@
 
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
-import type { TaskExecOptions } from "#api/backend.ts";
+import type { TaskExecOptions } from "#api/backend/backend.ts";
 import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import { deploy, serve, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

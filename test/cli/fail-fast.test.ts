@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import type { CallRoute } from "#client/types.ts";
-import { waitUnlessDetached } from "#cli/wait.ts";
-import type { ProgressView } from "#contract/system.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import { waitUnlessDetached } from "#cli/operations/wait/wait.ts";
+import type { ProgressView } from "#contract/cluster/system.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { deploy, serve, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";

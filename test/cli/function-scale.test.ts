@@ -1,7 +1,7 @@
 // Tests the flags of `davit function deploy` for autoscaling and sleep.
 
 import { expect, test } from "vitest";
-import { scaleKeyOf } from "#cli/function/scale-flags.ts";
+import { scaleKeyOf } from "#cli/commands/functions/scale-flags.ts";
 
 test("the flags of a function become x-davit.scale, and --idle alone means what it meant without autoscaling", () => {
   expect(scaleKeyOf({})).toBeUndefined();

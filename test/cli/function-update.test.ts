@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { FILE_VARIABLES, FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "#core/model/function-files.ts";
+import { FILE_VARIABLES, FILES_FOLDER, PREVIOUS_FILES_FOLDER } from "#core/model/functions/function-files.ts";
 import { serve } from "#test/api/serving.ts";
 import { type Files, writeProject } from "#test/function/running.ts";
 import { argumentsOf } from "#test/remedies/commands.ts";

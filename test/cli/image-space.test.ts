@@ -1,8 +1,8 @@
 // Tests which stored images give way when a push finds no room, and what the commands then say.
 
 import { expect, onTestFinished, test } from "vitest";
-import { imagesToKeep } from "#core/commands/image-space.ts";
-import { UPLOAD_RESERVE_BYTES } from "#core/model/image.ts";
+import { imagesToKeep } from "#core/commands/images/image-space.ts";
+import { UPLOAD_RESERVE_BYTES } from "#core/model/services/image.ts";
 import { NoRoomError } from "#images/blob-store.ts";
 import { deploy, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
-import type { PushedImage } from "#cli/image/upload.ts";
+import type { PushedImage } from "#cli/operations/images/upload.ts";
 import { deploy, serve } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { classicFiles, type Files, layerOf, tarOf } from "#test/images/archives.ts";

@@ -5,8 +5,12 @@ import { randomBytes } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { createClient } from "#client/client.ts";
-import { pruneUnusedImages, TAGGED_IMAGE_RETENTION_MS, REPLACED_IMAGE_RETENTION_MS } from "#core/commands/images.ts";
-import { shortReference } from "#core/model/image.ts";
+import {
+  pruneUnusedImages,
+  TAGGED_IMAGE_RETENTION_MS,
+  REPLACED_IMAGE_RETENTION_MS,
+} from "#core/commands/images/images.ts";
+import { shortReference } from "#core/model/services/image.ts";
 import { classicFiles, digestOf, layerOf, ociFiles, pieces } from "#test/images/archives.ts";
 import { BASE, user, version } from "./image-user.ts";
 

@@ -2,7 +2,7 @@
 // about missing nodes, and authentication.
 
 import { describe, expect, test } from "vitest";
-import type { TrafficStats } from "#core/model/traffic-stats.ts";
+import type { TrafficStats } from "#core/model/network/traffic-stats.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness } from "./harness.ts";

@@ -2,11 +2,11 @@
 // their public addresses, and have the private ones 10.0.0.1 to 10.0.0.3.
 
 import { expect, test } from "vitest";
-import { chooseAddresses } from "#cli/init/addresses.ts";
-import type { Host } from "#cli/init/plan.ts";
-import type { SshPath } from "#cli/init/probes.ts";
-import { renderPlan } from "#cli/init/render-plan.ts";
-import { privateAddressesOf } from "#ssh/bootstrap/own-address.ts";
+import { chooseAddresses } from "#cli/commands/init/addresses.ts";
+import type { Host } from "#cli/commands/init/plan.ts";
+import type { SshPath } from "#cli/commands/init/probes.ts";
+import { renderPlan } from "#cli/commands/init/render-plan.ts";
+import { privateAddressesOf } from "#ssh/preflight/own-address.ts";
 import { factsOf } from "#test/ssh/host-facts.ts";
 import { bare, node, planOf } from "./init-hosts.ts";
 

@@ -1,7 +1,14 @@
 // Describes hosts as `davit init` finds them, and plans for them.
 
-import { findProblems, type FoundCluster, type Host, type InitRequest, type Plan, planInit } from "#cli/init/plan.ts";
-import { invariant } from "#core/model/invariant.ts";
+import {
+  findProblems,
+  type FoundCluster,
+  type Host,
+  type InitRequest,
+  type Plan,
+  planInit,
+} from "#cli/commands/init/plan.ts";
+import { invariant } from "#core/base/invariant.ts";
 import { CLUSTER, factsOf } from "#test/ssh/host-facts.ts";
 
 const FINISHED: FoundCluster = {

@@ -4,9 +4,14 @@ import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ClusterSelection } from "#cli/clusters/cluster-selection.ts";
-import type { Host } from "#cli/init/plan.ts";
-import { chooseContextName, missingCoordinatorWarning, saveContext, saveHostKeys } from "#cli/init/user-files.ts";
+import { ClusterSelection } from "#cli/connection/cluster-selection.ts";
+import type { Host } from "#cli/commands/init/plan.ts";
+import {
+  chooseContextName,
+  missingCoordinatorWarning,
+  saveContext,
+  saveHostKeys,
+} from "#cli/commands/init/user-files.ts";
 import { placesForHostKeys } from "#ssh/config/resolve.ts";
 import { Harness } from "./harness.ts";
 import { bare, node, planOf } from "./init-hosts.ts";

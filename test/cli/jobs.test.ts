@@ -1,10 +1,10 @@
 // Tests the davit job commands against a test API server, and the tables that they print.
 
 import { describe, expect, test } from "vitest";
-import { renderGraph, renderRuns } from "#cli/job.ts";
-import type { JobView, RunView } from "#contract/jobs.ts";
-import type { JobSpec } from "#core/model/job.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { renderGraph, renderRuns } from "#cli/commands/services/job.ts";
+import type { JobView, RunView } from "#contract/services/jobs.ts";
+import type { JobSpec } from "#core/model/services/job.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";

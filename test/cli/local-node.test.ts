@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { showLocalNode, throwIfOnlyNode, useLocalVolume } from "#cli/node/local-node.ts";
+import { showLocalNode, throwIfOnlyNode, useLocalVolume } from "#cli/operations/nodes/local-node.ts";
 import type { LocalStatus } from "#core/protocol/local-status.ts";
 import { serveStatus, serveVolumeUse } from "#workers/agent/http/status-socket.ts";
 import { Harness } from "./harness.ts";

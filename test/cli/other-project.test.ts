@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createClient } from "#client/client.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 

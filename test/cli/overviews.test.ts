@@ -1,7 +1,7 @@
 // Tests the short help of the largest groups of commands, and the short flag for --detach.
 
 import { expect, test } from "vitest";
-import { OVERVIEWS } from "#cli/overviews.ts";
+import { OVERVIEWS } from "#cli/help/overviews.ts";
 import { Harness } from "./harness.ts";
 
 async function output(line: string): Promise<string> {

@@ -3,16 +3,16 @@
 
 import { describe, expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { FreeMemory } from "#core/plan/free-memory.ts";
+import { FreeMemory } from "#core/plan/view/free-memory.ts";
 import { plannedGapOf } from "#core/routes/planned-gap.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { localProject } from "./local-project.ts";
-import { RoutePropagation } from "#api/route-propagation.ts";
-import { progressView } from "#api/progress.ts";
+import { RoutePropagation } from "#api/views/services/route-propagation.ts";
+import { progressView } from "#api/views/services/progress.ts";
 import { buildIngressSection } from "#core/routes/ingress-routes.ts";
-import { proxyConfig } from "#workers/agent/network/ingress/proxy-config.ts";
+import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
 
 const ROUTE = { "x-davit": { ingress: [{ host: "shop.test", port: 80 }] } };
 const DATA = { ...ROUTE, volumes: ["data:/data"] };

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { commandContextFactory } from "#coordinator/command-context.ts";
+import { commandContextFactory } from "#coordinator/base/command-context.ts";
 import { PreviewController } from "#coordinator/scheduler/preview-controller.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
 import { createHasher } from "#system/hasher.ts";

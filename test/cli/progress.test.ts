@@ -1,8 +1,8 @@
 // Tests the lines that a waiting command shows, on a terminal and in a pipe.
 
 import { expect, test } from "vitest";
-import { ProgressPrinter } from "#cli/render/progress.ts";
-import { statusOf, waitReasonOf } from "#cli/render/service-status.ts";
+import { ProgressPrinter } from "#cli/operations/wait/progress.ts";
+import { statusOf, waitReasonOf } from "#cli/operations/wait/service-status.ts";
 import { Harness, renderScreen } from "./harness.ts";
 import { progressView, taskView } from "./views.ts";
 

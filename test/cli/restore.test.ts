@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { newRecoveryKey, encryptStateBackup } from "#auth/recovery-key.ts";
 import { createRestorer } from "#coordinator/restore/restorer.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { openStore, replaceStoreData } from "#store/open.ts";
 import { packBackup } from "#store/pack-backup.ts";
 import { createHasher } from "#system/hasher.ts";

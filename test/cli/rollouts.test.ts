@@ -1,7 +1,7 @@
 // Tests the davit rollout commands: their output, how long they wait, and their exit codes.
 
 import { describe, expect, test } from "vitest";
-import type { UpdateStrategy } from "#core/model/update-policy.ts";
+import type { UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";

@@ -1,7 +1,7 @@
 // Tests the CLI commands that explain task placement or move tasks.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";

@@ -1,7 +1,7 @@
 // Defines a test fixture: the API of a cluster whose stack shop has a volume with an old copy.
 
 import { expect } from "vitest";
-import { asId, type VolumeId } from "#core/model/ids.ts";
+import { asId, type VolumeId } from "#core/base/ids.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -1,7 +1,7 @@
 // Tests for how long the steps of a command share an answer, and how many round trips that leaves.
 
 import { expect, test } from "vitest";
-import { withSharedReads } from "#cli/shared-reads.ts";
+import { withSharedReads } from "#cli/base/shared-reads.ts";
 import { localProject } from "./local-project.ts";
 
 test("an answer is shared until it is three seconds old, or until the command writes", async () => {

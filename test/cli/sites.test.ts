@@ -2,9 +2,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { chooseName } from "#cli/node/add-edge.ts";
-import { formatBandwidth, parseBandwidth } from "#core/model/bandwidth.ts";
-import { asId } from "#core/model/ids.ts";
+import { chooseName } from "#cli/operations/nodes/add-edge.ts";
+import { formatBandwidth, parseBandwidth } from "#core/base/bandwidth.ts";
+import { asId } from "#core/base/ids.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness } from "./harness.ts";
 

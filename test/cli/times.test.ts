@@ -1,7 +1,7 @@
 // Tests times of day in --since and --until. The expected times are local, so the tests pass in every time zone.
 
 import { expect, test } from "vitest";
-import { toLogQuery } from "#cli/logs/flags.ts";
+import { toLogQuery } from "#cli/operations/logs/flags.ts";
 
 const FLAGS = { follow: false, timestamps: false, json: false, noColor: false, noLogPrefix: false };
 const local = (day: number, hours: number, minutes = 0): Date => new Date(2026, 0, day, hours, minutes);

@@ -1,7 +1,7 @@
 // Tests how resource usage is reported: by davit top, with and without a terminal, and in the Prometheus metrics.
 
 import { expect, test } from "vitest";
-import { EXIT } from "#cli/exit-codes.ts";
+import { EXIT } from "#cli/base/exit-codes.ts";
 import { deploy, serve, type Serving, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Harness, renderScreen } from "./harness.ts";

@@ -8,7 +8,7 @@ import {
   type CoordinatorInstallation,
   downgradeCoordinator,
   inspectCoordinator,
-} from "#cli/upgrade/coordinator-host.ts";
+} from "#cli/operations/install/coordinator-host.ts";
 import { KilledHost } from "#test/fakes/killed-host.ts";
 
 /** A fake davit that records the schema that it is asked to migrate to. It fails if the file `full` exists. */

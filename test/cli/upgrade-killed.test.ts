@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { World } from "#core/model/world.ts";
 import type { ExecOptions, ExecResult } from "#ports/host-shell.ts";
 import { serve, type Serving } from "#test/api/serving.ts";

@@ -1,9 +1,9 @@
 // Builds API views for rendering tests, with default values that a test can override.
 
-import type { NodeView } from "#contract/nodes.ts";
-import type { ProgressView } from "#contract/system.ts";
-import type { TaskView } from "#contract/tasks.ts";
-import { asId } from "#core/model/ids.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { ProgressView } from "#contract/cluster/system.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import { asId } from "#core/base/ids.ts";
 
 /** One minute after all timestamps in these views. */
 export const NOW_MS = Date.parse("2026-01-01T00:01:00Z");

@@ -3,8 +3,8 @@
 import { expect, test, vi } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { cancelTransfer, completeTransfer, nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { deploy } from "#test/api/serving.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";

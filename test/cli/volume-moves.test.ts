@@ -1,10 +1,10 @@
 // Tests moves to a node that has an old copy or is lost.
 
 import { expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
+import { progressView } from "#api/views/services/progress.ts";
 import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { deploy } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -1,8 +1,8 @@
 // Tests what `node drain` and `node rm` say about the data on a node, and when they refuse to delete it.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { nextLineage } from "#core/model/data-history.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { nextLineage } from "#core/model/volumes/data-history.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { deploy } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { autoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import { deploy, serve } from "#test/api/serving.ts";

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { autoPromote } from "#core/commands/volumes/promote-volume-replica.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { nextLineage } from "#core/model/data-history.ts";
-import { asId } from "#core/model/ids.ts";
+import { nextLineage } from "#core/model/volumes/data-history.ts";
+import { asId } from "#core/base/ids.ts";
 import { recoveryAdvice } from "#core/volumes/data-advice.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import { Harness } from "./harness.ts";

@@ -1,12 +1,12 @@
 // Tests that a terminal gets sentences broken between words, and that commands, JSON and pipes stay as they are.
 
 import { expect, test } from "vitest";
-import { printInfo, printJson, printResult } from "#cli/context.ts";
+import { printInfo, printJson, printResult } from "#cli/base/context.ts";
 import { LiveLines } from "#cli/render/live.ts";
-import { noteOf, statusOf } from "#cli/render/service-status.ts";
+import { noteOf, statusOf } from "#cli/operations/wait/service-status.ts";
 import { renderTable } from "#cli/render/table.ts";
-import { wrapLines, wrapWords } from "#cli/render/wrap.ts";
-import { referenceOf } from "#core/model/image.ts";
+import { wrapLines, wrapWords } from "#cli/base/wrap.ts";
+import { referenceOf } from "#core/model/services/image.ts";
 import { Harness } from "./harness.ts";
 import { progressView } from "./views.ts";
 

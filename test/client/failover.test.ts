@@ -10,7 +10,7 @@ import { createClient } from "#client/client.ts";
 import { createFailoverTransport } from "#client/failover.ts";
 import { type ClientTarget, createTransport } from "#client/transport.ts";
 import { serve } from "#test/api/serving.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { RateLimitError } from "#ports/rate-limit.ts";
 
 type Reply = "ok" | "cut" | "silent" | "no_primary" | "refusal";

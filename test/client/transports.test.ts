@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { createClient } from "#client/client.ts";
-import type { EventView } from "#contract/system.ts";
+import type { EventView } from "#contract/cluster/system.ts";
 import { encodeExecFrame, EXEC_FRAME } from "#core/protocol/exec-frames.ts";
 import { collect, deploy, serve, until } from "#test/api/serving.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -8,8 +8,8 @@ import type { FileContent, FolderContents } from "#compose/tree/disk.ts";
 import { renderProblem } from "#compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
-import type { LocalPathsView } from "#contract/volumes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { LocalPathsView } from "#contract/volumes/volumes.ts";
 
 export type Options = {
   readonly environment?: Record<string, string>;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { assert as check, property, string as anyString } from "fast-check";
 import { KEYS } from "#compose/keys/table.ts";
-import { parseBytes, parseDuration, splitWords } from "#compose/spec/values.ts";
+import { parseBytes, parseDuration, splitWords } from "#compose/values/values.ts";
 import { interpolateText } from "#compose/tree/interpolate.ts";
 import { renderProblem } from "#compose/tree/node.ts";
 import { parseFile } from "#compose/tree/parse.ts";

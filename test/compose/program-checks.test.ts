@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { checkCommand, linkProblem } from "#compose/x-davit/program-checks.ts";
-import type { LocalEntry } from "#core/model/stored-folder.ts";
+import type { LocalEntry } from "#core/model/volumes/stored-folder.ts";
 import { template } from "#test/fakes/world-model.ts";
 import { load, problems, services, warnings } from "./harness.ts";
 

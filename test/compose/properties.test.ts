@@ -7,8 +7,8 @@ import { array, assert as check, constantFrom, property, record, string as anySt
 import { describe, expect, test } from "vitest";
 import { renderCompose, renderComposeWithOrigins } from "#compose/render.ts";
 import { interpolateText } from "#compose/tree/interpolate.ts";
-import { deepEqual } from "#core/model/canonical.ts";
-import { specHashes } from "#core/model/spec-hash.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { specHashes } from "#core/model/services/spec-hash.ts";
 import { load, problems, services, sha256 } from "./harness.ts";
 
 const FIXTURES = join(import.meta.dirname, "fixtures", "keys");

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { findIngressConflicts } from "#core/commands/checks/check-ingress.ts";
-import { serviceWarnings } from "#core/commands/stacks/deploy-warnings.ts";
+import { serviceWarnings } from "#core/commands/warnings/deploy-warnings.ts";
 import { serve } from "#test/api/serving.ts";
 import { load, problems, web } from "./harness.ts";
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { configContentForTasks } from "#coordinator/documents/assignment-documents.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 test("a node can read only the configs that its tasks mount and those that initialise their volumes", () => {

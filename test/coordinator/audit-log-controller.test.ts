@@ -1,9 +1,9 @@
 // Tests that refused requests are aggregated in the audit trail, so that any number of them causes only a few writes.
 
 import { describe, expect, test } from "vitest";
-import { AuditLogController, FLUSH_INTERVAL_MS } from "#coordinator/audit-log-controller.ts";
-import { DiskFullError } from "#core/model/errors.ts";
-import type { DeniedRequest } from "#core/model/denied-requests.ts";
+import { AuditLogController, FLUSH_INTERVAL_MS } from "#coordinator/monitoring/audit-log-controller.ts";
+import { DiskFullError } from "#core/base/errors.ts";
+import type { DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 

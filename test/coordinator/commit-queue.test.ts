@@ -2,9 +2,9 @@
 // disk.
 
 import { describe, expect, test } from "vitest";
-import { CommitQueue } from "#coordinator/commit-queue.ts";
-import { DavitError, DiskFullError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
+import { DavitError, DiskFullError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Change } from "#core/model/records.ts";
 import { emptyState } from "#core/model/world.ts";
 import type { Commit, CommitResult, Store } from "#ports/store.ts";

@@ -3,10 +3,10 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import { CommitQueue, type CommitRequest } from "#coordinator/commit-queue.ts";
-import { REVOCATION_RESERVE_BYTES } from "#core/facts/reserve-use.ts";
-import { DiskFullError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { CommitQueue, type CommitRequest } from "#coordinator/base/commit-queue.ts";
+import { REVOCATION_RESERVE_BYTES } from "#core/facts/cluster/reserve-use.ts";
+import { DiskFullError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Change, Task, UserToken } from "#core/model/records.ts";
 import { emptyState } from "#core/model/world.ts";
 import { DiskReserve } from "#disk/reserve.ts";

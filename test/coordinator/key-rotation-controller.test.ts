@@ -7,7 +7,7 @@ import {
   planKeyRotation,
   rotateKeys,
 } from "#coordinator/keys/key-rotation-controller.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { IssuerKey } from "#core/model/records.ts";
 import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
 import { withSites } from "#test/fakes/sites.ts";

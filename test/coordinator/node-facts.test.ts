@@ -2,10 +2,10 @@
 // are no longer reported.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { State } from "#core/model/world.ts";
 import { applyChanges } from "#core/model/world.ts";
-import type { CommitQueue, CommitRequest } from "#coordinator/commit-queue.ts";
+import type { CommitQueue, CommitRequest } from "#coordinator/base/commit-queue.ts";
 import { ReportBatcher } from "#coordinator/sessions/report-batcher.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -1,10 +1,10 @@
 // Tests the events that record the start and end of problems.
 
 import { expect, test } from "vitest";
-import type { ClusterProblem } from "#contract/status.ts";
-import { CommitQueue } from "#coordinator/commit-queue.ts";
-import { ProblemLogController } from "#coordinator/problem-log-controller.ts";
-import { DiskFullError } from "#core/model/errors.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
+import { ProblemLogController } from "#coordinator/monitoring/problem-log-controller.ts";
+import { DiskFullError } from "#core/base/errors.ts";
 import type { DavitEvent } from "#core/model/records.ts";
 import { emptyState } from "#core/model/world.ts";
 import { createProblem } from "#core/problems/problem.ts";

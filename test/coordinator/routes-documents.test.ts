@@ -1,7 +1,7 @@
 // Tests incremental updates of the routes: they equal a full rebuild, and unchanged sections are reused.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Change } from "#core/model/records.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";

@@ -9,8 +9,8 @@ import {
   type RoutesUpdate,
   RoutesUpdateCache,
 } from "#coordinator/documents/routes-updates.ts";
-import { asId, batchIdSourceFrom, idSourceFrom } from "#core/model/ids.ts";
-import type { Endpoint, MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/routes.ts";
+import { asId, batchIdSourceFrom, idSourceFrom } from "#core/base/ids.ts";
+import type { Endpoint, MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "#core/model/network/routes.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import { ROUTES_PART_BYTES, type RoutesFrame } from "#core/protocol/frames.ts";
 import { createHasher } from "#system/hasher.ts";

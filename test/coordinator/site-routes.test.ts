@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
-import type { Constraint } from "#core/model/service-spec.ts";
+import type { Constraint } from "#core/model/services/service-spec.ts";
 import { copyState } from "#core/model/world.ts";
 import { createHasher } from "#system/hasher.ts";
 import { diffStates } from "#test/fakes/difference.ts";

@@ -1,7 +1,7 @@
 // Tests the backoff between retries.
 
 import { expect, test } from "vitest";
-import { BACKOFF_MAX_MS, backoffMs } from "#core/model/backoff.ts";
+import { BACKOFF_MAX_MS, backoffMs } from "#core/base/backoff.ts";
 
 test("a task's first attempt has no backoff, and later restart delays double up to one minute", () => {
   expect([0, 1, 2, 3, 4, 5, 6, 7, 8].map((failures) => backoffMs(1_000, failures))).toEqual([

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { parseRepository } from "#core/model/backup-repository.ts";
+import { parseRepository } from "#core/model/volumes/backup-repository.ts";
 
 test.each([
   ["/mnt/nas/", { kind: "directory", path: "/mnt/nas" }],

@@ -1,7 +1,7 @@
 // Tests the ids that the scheduler gives to the tasks of one plan.
 
 import { expect, test } from "vitest";
-import { batchIdSourceFrom, idAfterStep, idSourceFrom, isId, stepBetweenIds } from "#core/model/ids.ts";
+import { batchIdSourceFrom, idAfterStep, idSourceFrom, isId, stepBetweenIds } from "#core/base/ids.ts";
 
 test("the ids of one batch differ in their first ten characters, and share an end that another batch does not have", () => {
   const newId = batchIdSourceFrom("first");

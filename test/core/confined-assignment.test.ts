@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { UserToken } from "#core/model/records.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";

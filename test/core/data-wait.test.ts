@@ -2,7 +2,7 @@
 // the ordinary cases.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { type DataWait, type DataWaitInput, dataWaitOf } from "#core/volumes/data-wait.ts";
 
 const peer = { nodeId: asId<"node">("n2".padEnd(25, "0")), name: "n2" };

@@ -1,19 +1,19 @@
 // Tests that decisions about the main site do not wait for edge nodes, and that a site's own tasks still do.
 
 import { describe, expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
-import { RoutePropagation } from "#api/route-propagation.ts";
+import { progressView } from "#api/views/services/progress.ts";
+import { RoutePropagation } from "#api/views/services/route-propagation.ts";
 import { nodesToRead } from "#core/autoscale/load.ts";
-import { syncFunctionRuntime } from "#core/commands/function-runtime.ts";
-import { planIdleScaleDown } from "#core/commands/idle-scaling.ts";
+import { syncFunctionRuntime } from "#core/commands/services/function-runtime.ts";
+import { planIdleScaleDown } from "#core/commands/services/idle-scaling.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { chooseReaderNode } from "#core/commands/volumes/due-backups.ts";
+import { chooseReaderNode } from "#core/commands/backups/due-backups.ts";
 import { planDataDeletion } from "#core/commands/volumes/volume-deletions.ts";
-import { volumeBlockReason } from "#core/facts/blocked-volumes.ts";
+import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
 import { evaluateAcceptance } from "#core/lease/acceptance.ts";
 import { nodesWithPossibleLogs } from "#core/logs/select-logs.ts";
-import { FUNCTION_IMAGE } from "#core/model/function.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import { FUNCTION_IMAGE } from "#core/model/functions/function.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { NodeStatus } from "#core/model/records.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";

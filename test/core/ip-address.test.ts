@@ -3,7 +3,7 @@
 import { isIPv4, isIPv6 } from "node:net";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { clientKeyOf, isAddressOrNetwork, isIpv4, isIpv6, overlaps } from "#core/model/ip-address.ts";
+import { clientKeyOf, isAddressOrNetwork, isIpv4, isIpv6, overlaps } from "#core/base/ip-address.ts";
 
 test("a text counts as an IPv4 or IPv6 address exactly when Node.js says so", () => {
   const part = fc.constantFrom(":", ":", "::", "0", "1:", "fD00:", "12345", "g", ".", "1.2.3.4", "01.2.3.4", "256");

@@ -2,7 +2,7 @@
 // if the agent has lost its state.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import { mergeStatus } from "#core/assignments/merge-status.ts";
 

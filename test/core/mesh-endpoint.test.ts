@@ -1,7 +1,7 @@
 // Tests the parsing of mesh endpoints as users write them.
 
 import { expect, test } from "vitest";
-import { parseMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import { parseMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 
 test("a mesh endpoint is an IP address or a host name, with an optional port", () => {
   expect(parseMeshEndpoint("203.0.113.7")).toEqual({ host: "203.0.113.7" });

@@ -1,8 +1,8 @@
 // The problems that the coordinator finds in nodes, volumes, certificates and controllers. test/api/status.test.ts covers services and jobs.
 
 import { expect, test } from "vitest";
-import type { ClusterProblem } from "#contract/status.ts";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
 import { nodeView, taskView } from "#test/cli/views.ts";
 

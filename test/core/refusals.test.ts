@@ -8,7 +8,7 @@ import {
   OTHER_SUBJECTS,
   type DeniedRequest,
   type DeniedRequestsByActor,
-} from "#core/model/denied-requests.ts";
+} from "#core/facts/access/denied-requests.ts";
 
 function refusal(actor: string, action: string, subject: string, atMs: number): DeniedRequest {
   return { actor, action, subject, message: "", count: 1, firstAtMs: atMs, lastAtMs: atMs };

@@ -2,11 +2,11 @@
 // not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
-import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "#core/commands/idle-scaling.ts";
-import { scaleService } from "#core/commands/services.ts";
-import { asId, type ServiceId } from "#core/model/ids.ts";
+import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "#core/commands/services/idle-scaling.ts";
+import { scaleService } from "#core/commands/services/services.ts";
+import { asId, type ServiceId } from "#core/base/ids.ts";
 import type { Service } from "#core/model/records.ts";
-import { desiredReplicas } from "#core/model/scale.ts";
+import { desiredReplicas } from "#core/facts/services/scale.ts";
 import { applyChanges, emptyState, type MutableState, type World } from "#core/model/world.ts";
 import { template } from "#test/fakes/world-model.ts";
 

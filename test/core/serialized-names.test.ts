@@ -1,9 +1,9 @@
 // Tests that names which the code has changed keep their released form in the database and on the wire.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { RecordKind } from "#core/model/records.ts";
-import { createNameTranslator } from "#core/model/serialized-names.ts";
+import { createNameTranslator } from "#core/base/serialized-names.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import type { Frame } from "#core/protocol/frames.ts";
 import { STATE_REPORT_NAMES } from "#core/protocol/wire-names.ts";

@@ -1,7 +1,7 @@
 // Tests that the hashes of a service's specification are computed once.
 
 import { expect, test } from "vitest";
-import { specHashes } from "#core/model/spec-hash.ts";
+import { specHashes } from "#core/model/services/spec-hash.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 
 test("a specification is hashed only once with each hash function", () => {

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import type { ContainerSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import type { ContainerSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

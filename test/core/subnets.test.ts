@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { parseCidr, renderCidr } from "#core/model/ip-address.ts";
+import { parseCidr, renderCidr } from "#core/base/ip-address.ts";
 import {
   parseAddressPool,
   meshAddress,
@@ -10,7 +10,7 @@ import {
   nextSubnet,
   nodeNumber,
   servicePool,
-} from "#core/model/subnets.ts";
+} from "#core/model/network/subnets.ts";
 
 const POOL = parseCidr("10.210.0.0/16");
 

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { fillTemplate } from "#core/assignments/templates.ts";
 

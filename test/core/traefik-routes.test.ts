@@ -3,9 +3,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { serviceWarnings } from "#core/commands/stacks/deploy-warnings.ts";
-import { ingressLineOf } from "#core/facts/traefik-routes.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { serviceWarnings } from "#core/commands/warnings/deploy-warnings.ts";
+import { ingressLineOf } from "#core/facts/network/traefik-routes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { web } from "#test/compose/harness.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { LogLine } from "#contract/tasks.ts";
+import type { LogLine } from "#contract/services/tasks.ts";
 import { mergeLines, toLogQuery } from "#dashboard/model/log-lines.ts";
 
 test("overlapping parts of a log give each line once and in order, even if tasks write the same text at the same time", () => {

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { KNOWN_KEYS } from "#compose/keys/table.ts";
-import type { ServiceSpec } from "#contract/service-spec.ts";
+import type { ServiceSpec } from "#contract/services/service-spec.ts";
 import { diffServiceSettings } from "#dashboard/model/differences.ts";
 import { serviceSettings } from "#dashboard/model/service-settings.ts";
 import { load, services } from "#test/compose/harness.ts";

@@ -1,7 +1,7 @@
 // Tests the Docker API's networks, secrets, configs, nodes, logs and events, and the rights of tokens.
 
 import { describe, expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { SwarmConfig, SwarmNetwork, SwarmNode } from "#docker-api/swarm-types.ts";
 import { confinedTo } from "#test/api/confined/set-up.ts";
 import { NodeLogs } from "#test/fakes/node-logs.ts";

@@ -1,7 +1,7 @@
 // Creates the context for a controller under test. Commits are applied to the state immediately, unless the test makes
 // them fail.
 
-import type { CommitListener } from "#coordinator/commit-queue.ts";
+import type { CommitListener } from "#coordinator/base/commit-queue.ts";
 import type { ControllerContext } from "#coordinator/controllers/controller.ts";
 import type { EventDraft } from "#core/model/records.ts";
 import { applyChanges } from "#core/model/world.ts";

@@ -1,7 +1,7 @@
 // Implements an in-memory container engine whose containers exit or hang as the test directs. It emits events, records
 // all calls, and rejects duplicate names, duplicate ports and missing images like a real engine.
 
-import type { ResourceSpec } from "#core/model/service-spec.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import {
   type ContainerEngine,

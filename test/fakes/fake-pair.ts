@@ -2,7 +2,7 @@
 // primary runs on the node n1. A new standby is paired at once, and protected if the cluster has a third node.
 
 import type { StandbyOperationsInput } from "#coordinator/pair/hosts/operations.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { State } from "#core/model/world.ts";
 import { recordForSolePrimary, type PairRecord } from "#core/pair/pair-record.ts";
 import { describeProblem, type PairProblemKind, type PairStatus } from "#core/pair/status.ts";

@@ -1,6 +1,6 @@
 // Implements the agent's interface to the watchdog in memory. It kills nothing by itself.
 
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { Watchdog } from "#workers/agent/fence/task-fence.ts";
 
 export class FakeWatchdog implements Watchdog {

@@ -1,7 +1,7 @@
 // Defines an ingress route with every option set. Adding an option to the model without adding it here causes a type
 // error.
 
-import type { IngressSpec } from "#core/model/ingress.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 
 /** Makes all fields of a type required, at any depth. */
 export type Complete<T> = T extends readonly (infer Item)[]

@@ -1,9 +1,9 @@
 // Implements the agent's disk in memory. Durable files survive a reboot and volatile files do not. A test can block
 // writes to check which operations wait for them.
 
-import type { FolderEntry } from "#core/model/folder-contents.ts";
-import type { AgentDisk } from "#workers/agent/state/disk.ts";
-import type { FilePermissions } from "#workers/agent/state/write-folder.ts";
+import type { FolderEntry } from "#core/model/volumes/folder-contents.ts";
+import type { AgentDisk } from "#workers/agent/os/disk.ts";
+import type { FilePermissions } from "#workers/agent/os/write-folder.ts";
 
 export class MemoryDisk implements AgentDisk {
   readonly durable = new Map<string, string>();

@@ -1,9 +1,9 @@
 // Simulates the agents of a WorldModel by advancing each task's status one step at a time.
 
-import { hasTerminated, templateOf } from "#core/facts/tasks.ts";
+import { hasTerminated, templateOf } from "#core/facts/services/tasks.ts";
 import type { Task, TaskStatus } from "#core/model/records.ts";
 import { applyChanges, versionKey } from "#core/model/world.ts";
-import { deleteTaskRecords } from "#core/plan/step.ts";
+import { deleteTaskRecords } from "#core/plan/tasks/step.ts";
 import type { WorldModel } from "./world-model.ts";
 
 /** Performs the next step for a task on a reachable node. */

@@ -3,9 +3,9 @@
 import type { ControllerContext } from "#coordinator/controllers/controller.ts";
 import type { HistoryFile } from "#coordinator/usage/history-file.ts";
 import { UsageController } from "#coordinator/usage/usage-controller.ts";
-import { currentVersion } from "#core/facts/current-version.ts";
+import { currentVersion } from "#core/facts/services/current-version.ts";
 import type { Node, Service } from "#core/model/records.ts";
-import type { Counters, UsageReading } from "#core/model/usage-counters.ts";
+import type { Counters, UsageReading } from "#core/model/nodes/usage-counters.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import { emptyHistory } from "#core/usage/history.ts";
 import type { Clock } from "#ports/clock.ts";

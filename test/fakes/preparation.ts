@@ -1,7 +1,7 @@
 // Helps invariant checks count prepared tasks, whose containers are created while the tasks that they replace still
 // run.
 
-import { hasTerminated, isCompleted } from "#core/facts/tasks.ts";
+import { hasTerminated, isCompleted } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 

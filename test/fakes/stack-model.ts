@@ -1,13 +1,13 @@
 // A model cluster with the stack "shop", which is changed by the real commands. For tests of what a sequence of a
 // user's commands leads to.
 
-import { progressView } from "#api/progress.ts";
-import type { ProgressView } from "#contract/system.ts";
-import type { Command } from "#core/commands/command.ts";
-import { resolveService } from "#core/commands/resolve.ts";
+import { progressView } from "#api/views/services/progress.ts";
+import type { ProgressView } from "#contract/cluster/system.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { templateOf } from "#core/facts/tasks.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { templateOf } from "#core/facts/services/tasks.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "./command-context.ts";
 import { stackOf } from "./stacks.ts";

@@ -7,7 +7,7 @@ import type {
   StackSpec,
   TaskTemplate,
   VolumeSpec,
-} from "#core/model/service-spec.ts";
+} from "#core/model/services/service-spec.ts";
 import { template, UPDATE } from "./world-model.ts";
 
 export type ServiceChanges = {

@@ -1,7 +1,7 @@
 // Provides a volume store client for tests of controllers that do not look at histories.
 
-import type { VolumeStoreClient } from "#coordinator/volumes/volume-store-client.ts";
-import { nextLineage } from "#core/model/data-history.ts";
+import type { VolumeStoreClient } from "#coordinator/volumes/clients/volume-store-client.ts";
+import { nextLineage } from "#core/model/volumes/data-history.ts";
 
 /** Every node reports that it has the current data of every volume. */
 export function agreeableStore(swapInStagedData: VolumeStoreClient["swapInStagedData"]): VolumeStoreClient {

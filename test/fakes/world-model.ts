@@ -3,20 +3,20 @@
 
 import { expect } from "vitest";
 import { FIRST_PROTOCOL } from "#core/model/features.ts";
-import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "#core/model/ids.ts";
+import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "#core/base/ids.ts";
 import type { Availability, EdgeSettings, Node, NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
-import { leaseMsOf } from "#core/facts/sites.ts";
+import { leaseMsOf } from "#core/facts/nodes/sites.ts";
 import { edgeLostAfterMs } from "#core/lease/leases.ts";
-import { LEASE_MS } from "#core/model/lease.ts";
-import type { JobSpec } from "#core/model/job.ts";
+import { LEASE_MS } from "#core/model/nodes/lease.ts";
+import type { JobSpec } from "#core/model/services/job.ts";
 import {
   type Dependency,
   isJobMode,
   type ServiceMode,
   type ServiceSpec,
   type TaskTemplate,
-} from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+} from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import {
   applyChange,
   applyChanges,
@@ -29,7 +29,7 @@ import {
   type World,
 } from "#core/model/world.ts";
 import { plan } from "#core/plan/plan.ts";
-import { stepToChanges, type Step } from "#core/plan/step.ts";
+import { stepToChanges, type Step } from "#core/plan/tasks/step.ts";
 import { describeStep } from "#core/plan/describe-step.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";

@@ -1,8 +1,8 @@
 // Tests the defaults and warnings that a function gets from the tables of frameworks.
 
 import { expect, test } from "vitest";
-import type { FunctionFlags } from "#cli/function/flags.ts";
-import { FILE_VARIABLES } from "#core/model/function-files.ts";
+import type { FunctionFlags } from "#cli/commands/functions/flags.ts";
+import { FILE_VARIABLES } from "#core/model/functions/function-files.ts";
 import { type Files, load } from "./running.ts";
 
 const HANDLER = 'export default { fetch: () => new Response("hello") };';

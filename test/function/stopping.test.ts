@@ -1,7 +1,7 @@
 // Tests how long a function may work after its task was told to stop.
 
 import { expect, test } from "vitest";
-import { FUNCTION_IMAGE, RUNTIME_VARIABLES, stopTimeoutMs } from "#core/model/function.ts";
+import { FUNCTION_IMAGE, RUNTIME_VARIABLES, stopTimeoutMs } from "#core/model/functions/function.ts";
 import { start, stopFunctionsAfterEach } from "./running.ts";
 
 stopFunctionsAfterEach();

@@ -2,8 +2,8 @@
 // any combination of mounts, ports and networks that the model allows.
 
 import fc from "fast-check";
-import type { JobSpec } from "#core/model/job.ts";
-import type { Mount } from "#core/model/mounts.ts";
+import type { JobSpec } from "#core/model/services/job.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
 import {
   CONSTRAINT_OPERATORS,
   type ContainerSpec,
@@ -18,10 +18,10 @@ import {
   type StackSpec,
   type TaskTemplate,
   type VolumeSpec,
-} from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+} from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { defined, labels, list, ms, optional, path, runtime, text, integer, word } from "./arbitrary-values.ts";
-import type { ExportOptions } from "#kubernetes/manifest.ts";
+import type { ExportOptions } from "#kubernetes/base/manifest.ts";
 
 const STACK = "odd_stack";
 const VOLUMES = ["odd_stack_data", "odd_stack_DATA", "odd_stack_my.data", "odd_stack_my-data", "shared", "1st"];

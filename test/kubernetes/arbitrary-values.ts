@@ -1,7 +1,7 @@
 // Generates unusual strings, numbers and container runtime options for property tests.
 
 import fc from "fast-check";
-import type { RuntimeOptions } from "#core/model/service-spec.ts";
+import type { RuntimeOptions } from "#core/model/services/service-spec.ts";
 
 export const text = fc.oneof(
   fc.string({ maxLength: 12 }),

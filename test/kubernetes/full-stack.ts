@@ -11,9 +11,9 @@ import type {
   RuntimeOptions,
   ServiceSpec,
   VolumeSpec,
-} from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
-import { type ExportOptions } from "#kubernetes/manifest.ts";
+} from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
+import { type ExportOptions } from "#kubernetes/base/manifest.ts";
 import { type Complete, FULL_ROUTE } from "#test/fakes/full-route.ts";
 
 export const OPTIONS: ExportOptions = {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { Harness } from "#test/cli/harness.ts";
-import type { ExportResult } from "#kubernetes/manifest.ts";
+import type { ExportResult } from "#kubernetes/base/manifest.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
 

@@ -2,10 +2,10 @@
 // express yet, ConfigMap size limits, and invalid export options.
 
 import { describe, expect, test } from "vitest";
-import type { JobSpec } from "#core/model/job.ts";
-import type { PlacementSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import type { JobSpec } from "#core/model/services/job.ts";
+import type { PlacementSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { exportStack } from "#kubernetes/export.ts";
-import type { ExportOptions, Manifest } from "#kubernetes/manifest.ts";
+import type { ExportOptions, Manifest } from "#kubernetes/base/manifest.ts";
 import { networkOf, serviceOf, type ServiceChanges, stackOf, withPerReplicaVolumes } from "#test/fakes/stacks.ts";
 import { OPTIONS } from "./full-stack.ts";
 import { ruleFaults } from "./rules.ts";

@@ -2,9 +2,9 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { escapeDollars } from "#kubernetes/manifest.ts";
-import { dnsLabel, isDnsLabel, NameAllocator, shortName } from "#kubernetes/names.ts";
-import { byteQuantity, cpuQuantity } from "#kubernetes/quantities.ts";
+import { escapeDollars } from "#kubernetes/base/manifest.ts";
+import { dnsLabel, isDnsLabel, NameAllocator, shortName } from "#kubernetes/base/names.ts";
+import { byteQuantity, cpuQuantity } from "#kubernetes/base/quantities.ts";
 
 describe("names", () => {
   test("a valid Kubernetes name is kept, and any other name is converted to the closest valid one", () => {

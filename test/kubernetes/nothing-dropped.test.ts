@@ -3,8 +3,8 @@
 // several stacks and must matter in at least one.
 
 import { expect, test } from "vitest";
-import type { Probe, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import type { Probe, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { exportStack } from "#kubernetes/export.ts";
 import { FULL, OPTIONS } from "./full-stack.ts";
 

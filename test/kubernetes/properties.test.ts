@@ -4,9 +4,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import type { StackSpec } from "#core/model/service-spec.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { exportStack } from "#kubernetes/export.ts";
-import type { ExportOptions } from "#kubernetes/manifest.ts";
+import type { ExportOptions } from "#kubernetes/base/manifest.ts";
 import { formatManifest, formatManifests } from "#kubernetes/print.ts";
 import { arbitraryOptions, arbitraryStack } from "./arbitrary-stacks.ts";
 import { ruleFaults } from "./rules.ts";

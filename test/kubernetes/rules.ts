@@ -2,7 +2,7 @@
 // label values, dangling references, values out of range and conflicting fields. Covers only rules that an export could
 // break.
 
-import type { Manifest } from "#kubernetes/manifest.ts";
+import type { Manifest } from "#kubernetes/base/manifest.ts";
 
 type Json = { readonly [key: string]: unknown };
 

@@ -1,7 +1,7 @@
 // Checks that the test helpers which validate Kubernetes manifests do detect invalid ones.
 
 import { expect, test } from "vitest";
-import type { Manifest } from "#kubernetes/manifest.ts";
+import type { Manifest } from "#kubernetes/base/manifest.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
 

@@ -15,7 +15,7 @@ import { validate as priorityClass } from "kubernetes-models/_schemas/IoK8sApiSc
 import { validate as secret } from "kubernetes-models/_schemas/IoK8sApiCoreV1Secret";
 import { validate as service } from "kubernetes-models/_schemas/IoK8sApiCoreV1Service";
 import { validate as statefulSet } from "kubernetes-models/_schemas/IoK8sApiAppsV1StatefulSet";
-import type { Manifest } from "#kubernetes/manifest.ts";
+import type { Manifest } from "#kubernetes/base/manifest.ts";
 
 type Validate = ((data: unknown) => boolean) & { readonly errors?: readonly unknown[] | null };
 

@@ -4,8 +4,8 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statS
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { TokenCreated } from "#contract/access.ts";
-import type { VersionView } from "#contract/system.ts";
+import type { TokenCreated } from "#contract/access/access.ts";
+import type { VersionView } from "#contract/cluster/system.ts";
 import { BINARY, CoordinatorProcess } from "./cluster.ts";
 import { runOrThrow, runCommand } from "./run-command.ts";
 

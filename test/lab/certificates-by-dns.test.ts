@@ -2,7 +2,7 @@
 // program.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { CertificateView } from "#contract/ingress.ts";
+import type { CertificateView } from "#contract/network/ingress.ts";
 import { acmeServerOf, startAcmeServer } from "./acme-server.ts";
 import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";

@@ -4,9 +4,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { NodeView } from "#contract/nodes.ts";
-import type { StackView } from "#contract/stacks.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { StackView } from "#contract/services/stacks.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import type { HostKind, Lab } from "./lab.ts";
 import { runOrThrow, noteTime, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
 

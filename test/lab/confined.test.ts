@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { connectTo, parseHosts } from "#cli/connect.ts";
+import { connectTo, parseHosts } from "#cli/connection/connect.ts";
 import { BINARY, cleanLab, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { type CommandResult, runOrThrow, runCommand } from "./run-command.ts";

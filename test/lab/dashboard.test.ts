@@ -5,7 +5,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import type { AuditView } from "#contract/system.ts";
+import type { AuditView } from "#contract/cluster/system.ts";
 import { submitDialog, expectText, navigate, startChromium, terminalOf, visit } from "#test/browser/chromium.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { serialOf } from "./ingress-callers.ts";

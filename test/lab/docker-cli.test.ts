@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ServiceDetailView, ServiceView } from "#contract/services.ts";
+import type { ServiceDetailView, ServiceView } from "#contract/services/services.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { type DockerVersion, installDockerPrograms } from "./docker-programs.ts";
 import { testLab } from "./lab.ts";

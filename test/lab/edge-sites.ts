@@ -1,6 +1,6 @@
 // Starts a cluster with two gateways, and devices behind NAT routers with slow uplinks, for tests and benchmarks.
 
-import type { NodeView } from "#contract/nodes.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import type { Lab } from "./lab.ts";
 

@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, rmSync, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { TokenView } from "#contract/access.ts";
+import type { TokenView } from "#contract/access/access.ts";
 import { CoordinatorProcess, waitUntil } from "./cluster.ts";
 import { runOrThrow, runCommand } from "./run-command.ts";
 

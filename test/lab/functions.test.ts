@@ -9,7 +9,7 @@ import { connect } from "node:http2";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import type { ServiceView } from "#contract/services.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { untilFrozen } from "./frozen.ts";
 import { testLab } from "./lab.ts";

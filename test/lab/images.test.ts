@@ -6,8 +6,8 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync }
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import type { PushedImage } from "#cli/image/upload.ts";
-import type { ImageView } from "#contract/images.ts";
+import type { PushedImage } from "#cli/operations/images/upload.ts";
+import type { ImageView } from "#contract/services/images.ts";
 import { argumentsOf } from "#test/remedies/commands.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";

@@ -4,8 +4,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { BINARY, cleanLab, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { type CommandResult, runCommand } from "./run-command.ts";

@@ -2,7 +2,7 @@
 
 import { createSocket } from "node:dgram";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { originImage, pushOrigin } from "./network/origin-image.ts";

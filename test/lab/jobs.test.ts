@@ -2,7 +2,7 @@
 // the coordinator during a schedule and a host during a run.
 
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import type { JobDetailView, JobView, RunView } from "#contract/jobs.ts";
+import type { JobDetailView, JobView, RunView } from "#contract/services/jobs.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { LabStack, type ServiceText } from "./stack.ts";

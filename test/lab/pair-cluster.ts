@@ -2,9 +2,9 @@
 // n1, the standby on n2. Tests reach either member through its owner's socket, or over TCP with a token.
 
 import { join } from "node:path";
-import type { TokenCreated } from "#contract/access.ts";
-import type { StandbyView } from "#contract/standby.ts";
-import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import type { TokenCreated } from "#contract/access/access.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, type Cluster, CoordinatorProcess, joinNodes, waitUntil } from "./cluster.ts";
 import type { Lab } from "./lab.ts";
 

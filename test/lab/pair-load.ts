@@ -2,8 +2,8 @@
 // every few seconds, each sent to the next member when one fails. It records what was acknowledged, so that a test can
 // check that none of it is lost.
 
-import type { SecretView } from "#contract/secrets.ts";
-import type { ServiceDetailView } from "#contract/services.ts";
+import type { SecretView } from "#contract/access/secrets.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
 import { BINARY, waitUntil } from "./cluster.ts";
 import { MEMBERS, type PairCluster } from "./pair-cluster.ts";
 import { runCommand } from "./run-command.ts";

@@ -2,7 +2,7 @@
 // unreachable task becomes ready after a timeout and reports why.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ServiceView } from "#contract/services.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { describeEntry, LoadClient } from "./load-client.ts";

@@ -3,9 +3,9 @@
 
 import { writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { parseFacts } from "#ssh/bootstrap/facts.ts";
-import { PREFLIGHT_SCRIPT } from "#ssh/bootstrap/preflight-script.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { parseFacts } from "#ssh/preflight/facts.ts";
+import { PREFLIGHT_SCRIPT } from "#ssh/preflight/preflight-script.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
 import { runOrThrow } from "./run-command.ts";

@@ -6,7 +6,7 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:f
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KEYS } from "#compose/keys/table.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { ASSERTIONS, SEPARATELY_TESTED_KEYS, UNTESTED_KEYS } from "./runtime/assertions.ts";
 import { testLab } from "./lab.ts";

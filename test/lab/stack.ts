@@ -1,6 +1,6 @@
 // Deploys Compose stacks for lab tests, and reads their state from davit and directly from Docker.
 
-import type { TaskView } from "#contract/tasks.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { type Cluster, waitUntil } from "./cluster.ts";
 import type { CommandResult } from "./run-command.ts";
 

@@ -1,7 +1,7 @@
 // Checks that the command lines in the pages for users name only commands and flags that exist.
 
 import { expect, test } from "vitest";
-import { PAGES } from "#cli/manual/pages.ts";
+import { PAGES } from "#cli/help/pages.ts";
 import { sources } from "#test/tidy/sources.ts";
 import { commandFaults, commandLinesIn } from "./command-lines.ts";
 

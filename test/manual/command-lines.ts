@@ -1,10 +1,10 @@
 // Finds the davit command lines in the code blocks and code spans of a page, and checks their commands and flags against
 // the real command tree. Arguments are not checked, because the manual uses placeholders for them.
 
-import { prepareArguments } from "#cli/arguments.ts";
-import { PAGES } from "#cli/manual/pages.ts";
-import { UP_HELP } from "#coordinator/options.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { prepareArguments } from "#cli/arguments/arguments.ts";
+import { PAGES } from "#cli/help/pages.ts";
+import { UP_HELP } from "#coordinator/base/options.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { flagsOf, ROOT_COMMAND, type Target } from "#test/cli/command-tree.ts";
 import type { Source } from "#test/tidy/sources.ts";
 import { readLines } from "./markdown.ts";

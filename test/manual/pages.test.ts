@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { PAGES } from "#cli/manual/pages.ts";
+import { PAGES } from "#cli/help/pages.ts";
 import { SECTIONS_BY_EVENT } from "#test/lab/tutorial/bad-days-sections.ts";
 import { readSteps } from "#test/lab/tutorial/steps.ts";
 import { isDocument } from "#test/tidy/doc-paths.ts";

@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import type { DeployView } from "#contract/stacks.ts";
+import type { DeployView } from "#contract/services/stacks.ts";
 import { Harness } from "#test/cli/harness.ts";
 import { type Document, lostFields } from "./lost-fields.ts";
 import { openRecorded, type RecordingInfo, recordedJson } from "./opened.ts";

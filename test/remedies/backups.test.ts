@@ -1,7 +1,7 @@
 // Causes the problems of volume backups, and runs their remedies.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { BackedUpShop } from "./backed-up-shop.ts";
 import { onlyCommandIn } from "./commands.ts";
 import { problemOf } from "./owner.ts";

@@ -2,7 +2,7 @@
 
 import { expect } from "vitest";
 import { buildCli } from "#cli/app.ts";
-import { splitWords } from "#compose/spec/values.ts";
+import { splitWords } from "#compose/values/values.ts";
 
 const { root } = buildCli({ withStackTraces: false, asJson: false });
 

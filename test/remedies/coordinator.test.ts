@@ -1,7 +1,7 @@
 // Runs the remedies for the coordinator's storage and its notification channels.
 
 import { expect, onTestFinished, test } from "vitest";
-import { DiskFullError } from "#core/model/errors.ts";
+import { DiskFullError } from "#core/base/errors.ts";
 import { refusal, serve } from "#test/api/serving.ts";
 import { Harness } from "#test/cli/harness.ts";
 import { settle } from "#test/fakes/fake-clock.ts";

@@ -1,12 +1,12 @@
 // Tests where services run whose image declares a VOLUME, which volumes their tasks get, and what davit advises.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { paste, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { imageVolumePinsOf } from "#core/facts/image-volumes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { imageVolumePinsOf } from "#core/facts/volumes/image-volumes.ts";
 
 const N1 = asId<"node">("n1");
 

@@ -1,7 +1,7 @@
 // Runs the remedies for the problems of jobs.
 
 import { expect, test } from "vitest";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { JOB } from "#test/fakes/world-model.ts";
 import { expectRemedyEnds, paste } from "./owner.ts";

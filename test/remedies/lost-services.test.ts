@@ -1,7 +1,7 @@
 // Loses the node of services with several volumes, and runs the first command of their remedy.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { localProject } from "#test/cli/local-project.ts";
 import { allLists, pinFrom } from "#test/fakes/pins.ts";
 import { BackedUpShop } from "./backed-up-shop.ts";

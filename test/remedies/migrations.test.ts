@@ -1,7 +1,7 @@
 // Runs the remedy for a failed migration that the update of an application waits for.
 
 import { expect, test } from "vitest";
-import { templateOf } from "#core/facts/tasks.ts";
+import { templateOf } from "#core/facts/services/tasks.ts";
 import { commandsIn } from "./commands.ts";
 import { paste, problemsOf } from "./owner.ts";
 import { folderWith, serveServices } from "./shop.ts";

@@ -3,8 +3,8 @@
 
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { removeNode } from "#core/commands/nodes.ts";
-import { asId } from "#core/model/ids.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
+import { asId } from "#core/base/ids.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { separatedServices } from "#core/place/rebalance.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";

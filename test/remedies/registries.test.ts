@@ -2,8 +2,8 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { checkLogin, LoginCheckController } from "#coordinator/images/login-check-controller.ts";
-import { recordLoginCheck } from "#core/commands/registries.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { recordLoginCheck } from "#core/commands/access/registries.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { createClient } from "#client/client.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness } from "#test/cli/harness.ts";

@@ -1,7 +1,7 @@
 // Runs the remedies for the problems that a restore of the coordinator leaves.
 
 import { expect, test } from "vitest";
-import { recordReplacedCoordinator } from "#core/commands/restore.ts";
+import { recordReplacedCoordinator } from "#core/commands/cluster/restore.ts";
 import { applyChanges, copyState, RECORD_KINDS } from "#core/model/world.ts";
 import type { Serving } from "#test/api/serving.ts";
 import { restore } from "#test/core/restore/restored-world.ts";

@@ -1,7 +1,7 @@
 // Runs the remedies for the problems of services.
 
 import { expect, test } from "vitest";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { Serving } from "#test/api/serving.ts";
 import { N1 } from "#test/cli/served-shop.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";

@@ -4,7 +4,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TaskStatus } from "#core/model/records.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { stackOf } from "#test/fakes/stacks.ts";
 

@@ -4,9 +4,9 @@
 import { expect, onTestFinished, test } from "vitest";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeDeletionController } from "#coordinator/volumes/volume-deletion-controller.ts";
-import { addNode } from "#core/commands/add-node.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { asId } from "#core/model/ids.ts";
+import { addNode } from "#core/commands/nodes/add-node.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Volume } from "#core/model/records.ts";
 import { deploy, serve, type Serving } from "#test/api/serving.ts";
 import { N1, N2 } from "#test/cli/served-shop.ts";

@@ -1,12 +1,12 @@
 // Tests that the volume of a `./file` follows its services to other nodes until a task writes to it.
 
 import { expect, test } from "vitest";
-import type { NodePatch } from "#contract/nodes.ts";
-import { updateNode } from "#core/commands/nodes.ts";
+import type { NodePatch } from "#contract/nodes/nodes.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { oldDataNodesOf, writesInOldCopiesOf } from "#core/facts/volume-replicas.ts";
-import { encodeFolder } from "#core/model/folder-contents.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { oldDataNodesOf, writesInOldCopiesOf } from "#core/facts/volumes/volume-replicas.ts";
+import { encodeFolder } from "#core/model/volumes/folder-contents.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { volumeByName } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { ViolationRecorder } from "./checks/violation.ts";
@@ -19,7 +19,7 @@ import { reportLoggedBugs } from "./checks/logged-bugs.ts";
 import { simHasher } from "./fakes/trust.ts";
 import { SeededRandom } from "./kernel/seeded-random.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { mayFitSoon } from "#api/unplaced-tasks.ts";
+import { mayFitSoon } from "#api/views/diagnosis/unplaced-tasks.ts";
 
 const VOLUME = `shop${UNWRITTEN_SUFFIX}`;
 const FILES = encodeFolder([{ kind: "file", path: "site.conf", mode: 0o644, data: btoa("listen 80") }]);

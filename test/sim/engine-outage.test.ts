@@ -2,11 +2,11 @@
 // read the API views and the hosts' actual containers and packet rules.
 
 import { describe, expect, test } from "vitest";
-import { taskView } from "#api/task-views.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import { taskView } from "#api/views/base/task-views.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { updateNode } from "#core/commands/nodes.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
 import { type SimContainer, NO_ENGINE_FAULTS } from "./fakes/machine-engine.ts";

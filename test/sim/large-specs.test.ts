@@ -2,10 +2,10 @@
 // service does not block a node's other assignments.
 
 import { expect, test } from "vitest";
-import type { Command } from "#core/commands/command.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { updateService } from "#core/commands/services.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { updateService } from "#core/commands/services/services.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
-import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
-import type { VolumeSpec } from "#core/model/service-spec.ts";
+import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
+import type { VolumeSpec } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { ViolationRecorder } from "./checks/violation.ts";

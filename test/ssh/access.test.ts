@@ -2,7 +2,7 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
-import { authorizedKeysLine, ensureSshAccess } from "#ssh/bootstrap/access.ts";
+import { authorizedKeysLine, ensureSshAccess } from "#ssh/install/access.ts";
 import { factsOf } from "./host-facts.ts";
 import { ScriptHost } from "./script-host.ts";
 

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { waitForCloudInit } from "#ssh/bootstrap/cloud-init.ts";
-import { LOCAL_SHELL } from "#ssh/local-shell.ts";
+import { waitForCloudInit } from "#ssh/install/cloud-init.ts";
+import { LOCAL_SHELL } from "#ssh/shell/local-shell.ts";
 
 test.each([
   ["waits for a cloud-init that runs", new Date(), true],

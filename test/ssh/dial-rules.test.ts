@@ -5,12 +5,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { RateLimitError, waitingForRateLimit } from "#ports/rate-limit.ts";
-import { ConnectError } from "#ssh/connect-error.ts";
-import { remainingLimitMs } from "#ssh/dial-rules.ts";
-import { type Dial, DialPolicy } from "#ssh/dial-policy.ts";
-import { userDialHistories } from "#ssh/dial-history-file.ts";
+import { ConnectError } from "#ssh/base/connect-error.ts";
+import { remainingLimitMs } from "#ssh/connection/dial-rules.ts";
+import { type Dial, DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { userDialHistories } from "#ssh/connection/dial-history-file.ts";
 import { createClient } from "#client/client.ts";
-import { reconnectDelayMs } from "#ssh/reconnect.ts";
+import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 
 const target = { user: "davit", host: "n2", port: 22 };
 const REFUSED = new ConnectError(target, "refused", { cause: new Error("connect ECONNREFUSED") });

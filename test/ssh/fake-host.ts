@@ -5,8 +5,8 @@ import { spawn } from "node:child_process";
 import { type AddressInfo, connect as connectLocal, createServer, type Socket } from "node:net";
 import { type Connection as ServerConnection, Server, type ServerConnectionListener, utils } from "ssh2";
 import { publicKeyLine } from "./public-key.ts";
-import { createKeyPair, type SshKeyPair } from "#ssh/key-pair.ts";
-import type { Credentials, SshTarget } from "#ssh/target.ts";
+import { createKeyPair, type SshKeyPair } from "#ssh/base/key-pair.ts";
+import type { Credentials, SshTarget } from "#ssh/base/target.ts";
 
 export function makeKey(): SshKeyPair {
   return createKeyPair("");

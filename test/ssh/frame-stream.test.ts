@@ -4,7 +4,7 @@ import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { FrameDecoder } from "#core/protocol/codec.ts";
 import type { AgentFrame, CoordinatorFrame, LeaseRenewal } from "#core/protocol/frames.ts";
-import { openFrameStream } from "#ssh/frame-stream.ts";
+import { openFrameStream } from "#ssh/links/frame-stream.ts";
 
 /** Creates a stream whose peer reads only when the test calls `readOne`. */
 function makeWire(): { duplex: Duplex; written: string[]; readOne: () => void } {

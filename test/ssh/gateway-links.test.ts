@@ -3,12 +3,12 @@
 import { once } from "node:events";
 import { PassThrough } from "node:stream";
 import { afterEach, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
-import { BandwidthLimit } from "#ssh/bandwidth-limit.ts";
-import { edgeKeepAliveOf, edgeTimeoutsOf, type Gateway } from "#ssh/gateway-links.ts";
-import { DialPolicy } from "#ssh/dial-policy.ts";
-import { NodeLinks } from "#ssh/node-links.ts";
-import { wrapChannel } from "#ssh/wrap-channel.ts";
+import { asId } from "#core/base/ids.ts";
+import { BandwidthLimit } from "#ssh/links/bandwidth-limit.ts";
+import { edgeKeepAliveOf, edgeTimeoutsOf, type Gateway } from "#ssh/links/gateway-links.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
+import { NodeLinks } from "#ssh/links/node-links.ts";
+import { wrapChannel } from "#ssh/connection/wrap-channel.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { closeFakeHosts, type FakeHost, makeKey, startFakeHost } from "./fake-host.ts";
 

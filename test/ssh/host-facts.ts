@@ -1,7 +1,7 @@
 // Provides preflight fixtures: the facts of a healthy, minimal Debian 12 host, and the cluster that it joins.
 
-import { type HostFacts, parseFacts } from "#ssh/bootstrap/facts.ts";
-import type { PreflightContext } from "#ssh/bootstrap/findings.ts";
+import { type HostFacts, parseFacts } from "#ssh/preflight/facts.ts";
+import type { PreflightContext } from "#ssh/preflight/findings.ts";
 
 export const CLUSTER = "c".repeat(25);
 export const NOW_MS = 1_700_000_000_000;

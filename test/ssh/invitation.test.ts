@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { afterEach, expect, test } from "vitest";
-import { readHostKey } from "#ssh/connection.ts";
+import { readHostKey } from "#ssh/connection/connection.ts";
 import { createCoordinatorCalls } from "#ssh/invitation/coordinator-calls.ts";
 import { type SignedRequest, signMessage, verifyMessage } from "#ssh/invitation/messages.ts";
 import { decodeToken, encodeToken, type JoinToken, loginKeyOf } from "#ssh/invitation/token.ts";

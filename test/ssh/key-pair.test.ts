@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { publicKeyLine } from "./public-key.ts";
-import { createKeyPair } from "#ssh/key-pair.ts";
+import { createKeyPair } from "#ssh/base/key-pair.ts";
 
 test("every generated SSH private key can be parsed and yields its own public key", () => {
   for (let count = 0; count < 1_000; count++) {

@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ensureLiveRestore } from "#ssh/bootstrap/engine.ts";
+import { ensureLiveRestore } from "#ssh/install/engine.ts";
 import { KilledHost } from "#test/fakes/killed-host.ts";
 
 const PROGRAMS = {

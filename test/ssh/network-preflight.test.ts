@@ -2,9 +2,9 @@
 // host's firewall.
 
 import { describe, expect, test } from "vitest";
-import { REMOVAL_SCRIPT } from "#ssh/bootstrap/removal.ts";
-import { checkPreflight } from "#ssh/bootstrap/check-preflight.ts";
-import { planFirewall, planToolInstallation } from "#ssh/bootstrap/network-plan.ts";
+import { REMOVAL_SCRIPT } from "#ssh/host-files/removal.ts";
+import { checkPreflight } from "#ssh/preflight/check-preflight.ts";
+import { planFirewall, planToolInstallation } from "#ssh/preflight/network-plan.ts";
 import { context, factsOf } from "./host-facts.ts";
 
 const FEATURES = "overlay yes\nbridge yes\nveth yes\nnf_tables yes\nvxlan yes\nbr_netfilter yes\nwireguard";

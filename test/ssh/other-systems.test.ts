@@ -2,12 +2,12 @@
 // behave as those systems' sources and documentation say.
 
 import { expect, test } from "vitest";
-import { checkPreflight } from "#ssh/bootstrap/check-preflight.ts";
-import { gatherFacts } from "#ssh/bootstrap/preflight.ts";
-import { AGENT_UNIT } from "#ssh/bootstrap/units.ts";
+import { checkPreflight } from "#ssh/preflight/check-preflight.ts";
+import { gatherFacts } from "#ssh/install/preflight.ts";
+import { AGENT_UNIT } from "#ssh/host-files/units.ts";
 import { labelForContainers } from "#workers/agent/engine/selinux.ts";
 import { renderUnit } from "#workers/agent/network/ingress/proxy-unit.ts";
-import { WIREGUARD_DIR } from "#workers/agent/network/mesh/names.ts";
+import { WIREGUARD_DIR } from "#workers/agent/network/base/mesh-names.ts";
 import { KilledHost } from "#test/fakes/killed-host.ts";
 import { context, factsOf, NOW_MS } from "./host-facts.ts";
 

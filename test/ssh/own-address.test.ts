@@ -1,7 +1,7 @@
 // Tests which address is stored for a host that joins as localhost.
 
 import { expect, test } from "vitest";
-import { chooseOwnAddress } from "#ssh/bootstrap/own-address.ts";
+import { chooseOwnAddress } from "#ssh/preflight/own-address.ts";
 import { factsOf } from "./host-facts.ts";
 
 const NO_DEFAULT_ROUTE = { "own-address": "", routes: "" };

@@ -3,8 +3,8 @@
 import { spawnSync } from "node:child_process";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { quoteWord } from "#core/model/shell-word.ts";
-import { quoteArgv, rootArgv } from "#ssh/quote.ts";
+import { quoteWord } from "#core/base/shell-word.ts";
+import { quoteArgv, rootArgv } from "#ssh/base/quote.ts";
 
 test("a shell splits a quoted argv into the original arguments, whatever characters they contain", () => {
   const word = fc

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import { expect, test } from "vitest";
-import { waitingForFreeSession } from "#ssh/session-limit.ts";
+import { waitingForFreeSession } from "#ssh/connection/session-limit.ts";
 
 /** A server that allows `limit` sessions at once, and refuses further ones as ssh2 reports it. */
 function serverWith(limit: number) {

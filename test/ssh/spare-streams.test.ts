@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { withSpareStreams } from "#ssh/spare-streams.ts";
+import { withSpareStreams } from "#ssh/connection/spare-streams.ts";
 
 async function afterFirstRequest() {
   const [opened, spares] = [[] as PassThrough[], [] as PassThrough[]];

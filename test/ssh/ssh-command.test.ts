@@ -2,7 +2,7 @@
 
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { SSH_COMMAND_SCRIPT } from "#ssh/bootstrap/access.ts";
+import { SSH_COMMAND_SCRIPT } from "#ssh/install/access.ts";
 
 test.each(["", "id", "davit remove everything"])(
   "the cluster's SSH key is not allowed to run the command '%s' on a node",

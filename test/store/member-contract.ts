@@ -1,7 +1,7 @@
 // Defines the tests that every PairMemberStore must pass: recording, replaying and copying the writes of a pair.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { EventDraft } from "#core/model/records.ts";
 import type { PairRecord } from "#core/pair/pair-record.ts";
 import type { PairMemberStore, RecordedWrite } from "#ports/pair.ts";

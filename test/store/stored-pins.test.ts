@@ -2,10 +2,10 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { holdersOf, nodesWith } from "#core/facts/copies.ts";
-import { nextLineage } from "#core/model/data-history.ts";
-import { asId } from "#core/model/ids.ts";
-import type { VolumePin } from "#core/model/volume-pin.ts";
+import { holdersOf, nodesWith } from "#core/facts/volumes/copies.ts";
+import { nextLineage } from "#core/model/volumes/data-history.ts";
+import { asId } from "#core/base/ids.ts";
+import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
 import { discard, renameNode } from "#core/volumes/discard.ts";
 import { type Cause, makeCurrent } from "#core/volumes/make-current.ts";
 import { observe } from "#core/volumes/observe.ts";

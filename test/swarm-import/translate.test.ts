@@ -2,10 +2,10 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashBytes } from "#cli/compose-disk.ts";
+import { hashBytes } from "#compose/local/read-file.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { secretUses } from "#core/model/secret.ts";
-import type { StackSpec } from "#core/model/service-spec.ts";
+import { secretUses } from "#core/model/access/secret.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";
 import type { SwarmContainerSpec, SwarmServiceSpec } from "#docker-api/swarm-types.ts";
 import { filesOf, findRefusals, loadImported } from "#swarm-import/files.ts";

@@ -82,13 +82,13 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
  */
 const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|encryption)\.ts$/;
 /** Constants of the contract. Every module may import this file, because it imports nothing itself. */
-const CONSTANTS = "src/contract/constants.ts";
+const CONSTANTS = "src/contract/base/constants.ts";
 /** The SSH client and the agent may import this file, which has no state and needs no construction. */
 const HAS_ROUTE = "src/system/has-route.ts";
 /** The Docker API may import this file to protect its socket as the coordinator does. */
-const PRIVATE_SOCKET = "src/api/private-socket.ts";
+const PRIVATE_SOCKET = "src/api/server/private-socket.ts";
 /** The only file that imports pages of the manual. */
-const MANUAL = "src/cli/manual/pages.ts";
+const MANUAL = "src/cli/help/pages.ts";
 /** Modules that must not import any package. */
 const PURE_MODULES = new Set(["core", "core/model"]);
 /** Files in the project root that every module may import. */

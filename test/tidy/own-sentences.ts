@@ -6,28 +6,28 @@ import type { Source } from "./sources.ts";
 /** The files that may match such a phrase. */
 export const SENTENCE_READERS: readonly string[] = [
   // Holds the frozen phrases.
-  "src/core/facts/legacy-texts.ts",
+  "src/core/facts/services/legacy-texts.ts",
   // These change only how something is shown, or match the names of commands.
-  "src/cli/project/ps.ts",
+  "src/cli/commands/services/ps.ts",
   "src/core/confinement/hidden-texts.ts",
-  "src/dashboard/page/tasks.tsx",
+  "src/dashboard/page/pages/tasks.tsx",
   "src/docker-api/api.ts",
   "workers/agent/plan/reasons.ts",
   // These read a marker that davit writes only for them.
-  "src/cli/swarm/import.ts",
-  "src/cli/system/export-files.ts",
+  "src/cli/commands/swarm/import.ts",
+  "src/cli/commands/kubernetes/export-files.ts",
   "src/core/autoscale/load.ts",
-  "src/ssh/bootstrap/remove-host.ts",
-  "src/ssh/user-shell.ts",
+  "src/ssh/install/remove-host.ts",
+  "src/ssh/shell/user-shell.ts",
   "workers/agent/volumes/backup/before-text.ts",
   // These read the texts of other programs, which share some words with davit's.
-  "src/cli/function/unsupported.ts",
-  "src/cli/function/writes.ts",
+  "src/function-build/unsupported.ts",
+  "src/function-build/writes.ts",
   "src/core/backups/restic-errors.ts",
   "src/core/backups/volume-backups.ts",
-  "src/core/facts/docker-errors.ts",
+  "src/core/facts/services/docker-errors.ts",
   "src/core/protocol/restic-output.ts",
-  "src/ssh/root-access.ts",
+  "src/ssh/shell/root-access.ts",
   "workers/agent/engine/http-client.ts",
   "workers/agent/engine/pull-errors.ts",
   "workers/agent/network/firewall/foreign-edits.ts",
@@ -36,7 +36,7 @@ export const SENTENCE_READERS: readonly string[] = [
   "workers/agent/network/ingress/running-proxy.ts",
   "workers/agent/network/mesh/deletion-watch.ts",
   "workers/agent/volumes/backup/restore.ts",
-  "workers/agent/volumes/peer-pipe.ts",
+  "workers/agent/volumes/base/peer-pipe.ts",
   "workers/store/storage-error.ts",
 ];
 

@@ -167,7 +167,7 @@ export const RULES: readonly Rule[] = [
   never(
     "doubles delays with `backoffMs`",
     /(Ms|_MS) \* 2 \*\*|\b(\w+Ms) = .*(\b2 \* (this\.#)?\2|\2 \* 2)\b/,
-    sourceExcept("src/core/model/backoff.ts"),
+    sourceExcept("src/core/base/backoff.ts"),
   ),
   never(
     "replaces a file with `replaceFile`",
@@ -178,13 +178,13 @@ export const RULES: readonly Rule[] = [
     2,
     "leaves out undefined fields with `optionalField`, if it has several",
     /(?<![\w.?#]|[|&]\s+)([\w.]+) === undefined\s+\? \{\}\s+: \{ (?:\w+: )?\1 \}/g,
-    (path) => sourceExcept("src/core/model/optional-field.ts")(path) && !RUNS_FOR_EVERY_TASK.test(path),
+    (path) => sourceExcept("src/core/base/optional-field.ts")(path) && !RUNS_FOR_EVERY_TASK.test(path),
   ),
   atMost(
     1,
     "sorts with `byName`, `compareBy` or `compareText`, if it sorts more than once",
     / < [^?\n]+ \? -1 : 1\b/g,
-    sourceExcept("src/core/model/compare.ts"),
+    sourceExcept("src/core/base/compare.ts"),
   ),
   atMost(
     0,
@@ -196,7 +196,7 @@ export const RULES: readonly Rule[] = [
     "reads the cluster record with `clusterOf` or `findCluster`",
     /const \[\w+\] = [\w.#()]+\.cluster\.values\(\)/,
     // world.ts depends on the types of this file, which therefore cannot import it.
-    sourceExcept("src/core/model/named-config.ts"),
+    sourceExcept("src/core/model/services/named-config.ts"),
   ),
   never("is pure in core", IMPURE, (path) => path.startsWith("src/core/")),
   never(

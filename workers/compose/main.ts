@@ -1,7 +1,7 @@
 // The entry point of the thread that loads one Compose file for the shared dashboard (src/dashboard/upload-loader.ts).
 
 import { outlineOf } from "#compose/error-locations.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { loadUpload } from "#dashboard/load-upload.ts";
 import type { ComposeUpload } from "#dashboard/protocol.ts";
 import type { LoadReply } from "#dashboard/upload-loader.ts";

@@ -4,7 +4,7 @@
 // epochs can have the same number if two coordinators have run for the same cluster.
 
 import type { Database } from "bun:sqlite";
-import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 
 /**
  * The name of a setting that holds a JSON list of epochs. An adopted epoch is stored there if the `epoch` table already

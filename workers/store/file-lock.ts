@@ -3,7 +3,7 @@
 
 import { dlopen, FFIType } from "bun:ffi";
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 const LOCK_EXCLUSIVE_NONBLOCKING = 2 | 4;
 

@@ -1,6 +1,6 @@
 // The entry point of the store's worker thread. Handles the requests from src/store/open.ts one at a time, in order.
 
-import { DavitError, DiskFullError } from "#core/model/errors.ts";
+import { DavitError, DiskFullError } from "#core/base/errors.ts";
 import type { RecordedWrite } from "#ports/pair.ts";
 import type { StoreReply, StoreRequest, StoreResult } from "#store/messages.ts";
 import { deleteSmallFile, readSmallFile, testDisk, writeSmallFile } from "./member-files.ts";

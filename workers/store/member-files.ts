@@ -6,7 +6,7 @@
 import { Database } from "bun:sqlite";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { replaceFileSync } from "#disk/replace-file.ts";
 import { syncPath } from "#disk/sync.ts";
 import { MIGRATIONS } from "#store/migrations.ts";

@@ -3,7 +3,7 @@
 // different migrations, is rejected.
 
 import { Database } from "bun:sqlite";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Migration } from "#store/migrations.ts";
 
 const CREATE_MIGRATION_TABLE = `CREATE TABLE IF NOT EXISTS migration (

@@ -4,7 +4,7 @@
 import { Database } from "bun:sqlite";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { MIGRATIONS } from "#store/migrations.ts";
 import { lockFile } from "./file-lock.ts";
 import { migrateBack } from "./migrate.ts";

@@ -4,7 +4,7 @@
 import { Database } from "bun:sqlite";
 import { readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import type { Epoch } from "#core/model/lease.ts";
+import type { Epoch } from "#core/model/nodes/lease.ts";
 import { syncPath } from "#disk/sync.ts";
 import { createPrivateFile } from "./private-files.ts";
 

@@ -4,7 +4,7 @@
 
 import { renameSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { DatabaseHead, PairRecord } from "#core/pair/pair-record.ts";
 import { syncPath } from "#disk/sync.ts";
 import type { RecordedWrite } from "#ports/pair.ts";

@@ -1,6 +1,6 @@
 // Translates SQLite and disk errors into messages with a hint for the user.
 
-import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
 
 /** Matches a write that failed for lack of space. SQLite rolls the whole transaction back in that case. */
 const DISK_FULL = /SQLITE_FULL|disk is full|ENOSPC/i;

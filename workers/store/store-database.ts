@@ -3,10 +3,10 @@
 // Each start of the coordinator is an epoch, and only the newest epoch may commit.
 
 import { join } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
-import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { AuditDraft, AuditEntry, Change, DavitEvent, RecordKind, RecordKinds } from "#core/model/records.ts";
-import { mergeDeniedRequests, type DeniedRequest } from "#core/model/denied-requests.ts";
+import { mergeDeniedRequests, type DeniedRequest } from "#core/facts/access/denied-requests.ts";
 import { RECORD_KINDS } from "#core/model/world.ts";
 import type { Commit, CommitResult, Precondition } from "#ports/store.ts";
 import type { DatabaseSnapshot } from "#store/messages.ts";

@@ -2,9 +2,9 @@
 // stored names never change, because earlier releases must still be able to read the database. Pure.
 
 import type { RecordKind, RecordKinds } from "#core/model/records.ts";
-import { createNameTranslator, type NameTranslator, type SerializedNames } from "#core/model/serialized-names.ts";
+import { createNameTranslator, type NameTranslator, type SerializedNames } from "#core/base/serialized-names.ts";
 import { parsePin, serializePin, type StoredPin } from "./stored-pins.ts";
-import type { VolumePin } from "#core/model/volume-pin.ts";
+import type { VolumePin } from "#core/model/volumes/volume-pin.ts";
 
 const STORED_NAMES: { readonly [Kind in RecordKind]?: SerializedNames<RecordKinds[Kind]> } = {
   cluster: {

@@ -5,7 +5,7 @@
 
 import { constants, type Database } from "bun:sqlite";
 import { existsSync, statSync } from "node:fs";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 /** The offset of the four-byte user_version in SQLite's file header. */
 const USER_VERSION_OFFSET = 60;

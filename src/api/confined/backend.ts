@@ -3,9 +3,9 @@
 // other stacks itself.
 
 import type { Duplex } from "node:stream";
-import type { DeployStepView } from "#contract/stacks.ts";
-import { truncateAuditEntry, type Command } from "#core/commands/command.ts";
-import { withinLimits } from "#core/commands/limits.ts";
+import type { DeployStepView } from "#contract/services/stacks.ts";
+import { truncateAuditEntry, type Command } from "#core/commands/base/command.ts";
+import { withinLimits } from "#core/commands/access/limits.ts";
 import {
   checkBackupAccess,
   checkTaskAccess,
@@ -22,17 +22,17 @@ import {
   addressFilter,
 } from "#core/confinement/hidden-texts.ts";
 import { visibleState } from "#core/confinement/visible-state.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
-import { LimitedQueue } from "#core/model/limited-queue.ts";
-import { QueuesByKey } from "#core/model/queues-by-key.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import { LimitedQueue } from "#core/base/limited-queue.ts";
+import { QueuesByKey } from "#core/base/queues-by-key.ts";
 import type { Cluster, DavitEvent, Volume } from "#core/model/records.ts";
-import { matchesStack } from "#core/model/stack-name.ts";
+import { matchesStack } from "#core/model/services/stack-name.ts";
 import type { State } from "#core/model/world.ts";
-import type { Backend, EventPage, TaskLogLine } from "../backend.ts";
-import type { UsageBackend } from "../usage-backend.ts";
-import { type Refusal, REFUSED_WHOLE_CLUSTER } from "./endpoints.ts";
+import type { Backend, EventPage, TaskLogLine } from "../backend/backend.ts";
+import type { UsageBackend } from "../backend/usage-backend.ts";
+import { type Refusal, REFUSED_WHOLE_CLUSTER } from "../server/confined-endpoints.ts";
 import { applyVerdicts, BACKEND_VERDICTS, NOTIFICATION_VERDICTS, STANDBY_VERDICTS, type Verdicts } from "./verdicts.ts";
 
 /** The number of events that are read at once while searching for the events of the token's stacks. */

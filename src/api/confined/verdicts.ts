@@ -1,7 +1,7 @@
 // Says what a confined token's handlers get of each method of the backend: the method itself, a refusal, or a
 // replacement from backend.ts. A method without a verdict does not compile, and does not exist at run time.
 
-import type { Backend } from "../backend.ts";
+import type { Backend } from "../backend/backend.ts";
 
 type Method = (...args: never[]) => unknown;
 /** A group of methods cannot pass as a whole. Otherwise a new method in it would be open. */

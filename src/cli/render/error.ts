@@ -1,8 +1,8 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
-import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "#core/model/errors.ts";
-import { sanitize, toSafeJson } from "./sanitize.ts";
-import { wrapLines } from "./wrap.ts";
+import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "#core/base/errors.ts";
+import { sanitize, toSafeJson } from "../base/sanitize.ts";
+import { wrapLines } from "../base/wrap.ts";
 
 /** Returns the text for standard error, without a trailing line break. */
 export function renderError(error: unknown, withStack: boolean, columns?: number): string {

@@ -1,9 +1,9 @@
 // Shows lines at the bottom of a terminal and updates them in place. Other output appears above them.
 
-import type { StreamName, Terminal } from "../context.ts";
-import { sanitizeKeepingColors } from "./sanitize.ts";
+import type { StreamName, Terminal } from "../base/context.ts";
+import { sanitizeKeepingColors } from "../base/sanitize.ts";
 import { truncate } from "./table.ts";
-import { wrapLines } from "./wrap.ts";
+import { wrapLines } from "../base/wrap.ts";
 
 /** Its `write` is unfiltered, because moving the cursor needs escape sequences. */
 type LiveLinesTerminal = Pick<Terminal, "write" | "size">;

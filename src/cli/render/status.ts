@@ -1,9 +1,9 @@
 // Formats the cluster's problems and the table of controllers (the coordinator's background work) for `davit status`.
 // Pure.
 
-import type { ControllerStatus } from "#contract/controllers.ts";
-import type { ClusterProblem, StatusView } from "#contract/status.ts";
-import { toSingleLine } from "./sanitize.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import { toSingleLine } from "../base/sanitize.ts";
 import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
 import { formatAge } from "#client/units.ts";

@@ -1,11 +1,11 @@
 // Formats tables. Each column is as wide as its widest cell, with two spaces between columns. A pipe gets all columns,
 // and one line for each row. On a terminal, the table is fitted to the width (fit-table.ts). Pure.
 
-import { withShortReferences } from "#core/model/image.ts";
-import { type CliContext, columnsOf } from "../context.ts";
+import { withShortReferences } from "#core/model/services/image.ts";
+import { type CliContext, columnsOf } from "../base/context.ts";
 import { type Column, fitColumns, widthOf } from "./fit-table.ts";
-import { toSingleLine } from "./sanitize.ts";
-import { wrapWords } from "./wrap.ts";
+import { toSingleLine } from "../base/sanitize.ts";
+import { wrapWords } from "../base/wrap.ts";
 
 /** A text, or one text for a pipe and another for a terminal. */
 export type Cell = string | { readonly pipe: string; readonly terminal: string };

@@ -1,9 +1,9 @@
 // Renders the table of tasks for all `ps` commands.
 
-import { withBrackets } from "#core/model/ip-address.ts";
-import type { TaskView } from "#contract/tasks.ts";
-import { type CliContext, printResult } from "../context.ts";
-import { sanitize } from "./sanitize.ts";
+import { withBrackets } from "#core/base/ip-address.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import { type CliContext, printResult } from "../base/context.ts";
+import { sanitize } from "../base/sanitize.ts";
 import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
 import { renderTable, tableWidth, truncatedInPipe } from "./table.ts";
 import { formatAge, shortId, shortImage } from "#client/units.ts";

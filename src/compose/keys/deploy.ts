@@ -1,6 +1,6 @@
 // Defines how davit supports each key in the `deploy` section of a service. Pure data.
 
-import { type KeyTable, rowsForChildKeys, keyRow } from "./row.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 
 const handledByDavit = keyRow("davit");
 const DEPLOY = "services.*.deploy";

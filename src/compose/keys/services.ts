@@ -2,7 +2,7 @@
 // combined into one field, such as ports and volumes, are read in spec/service.ts. docs/compose.md is generated from
 // these rows.
 
-import { readBlockIo } from "../spec/block-io.ts";
+import { readBlockIo } from "../values/block-io.ts";
 import {
   readCapabilities,
   readDnsServers,
@@ -10,7 +10,7 @@ import {
   readStopSignal,
   readUser,
   readWorkingDir,
-} from "../spec/engine-values.ts";
+} from "../values/engine-values.ts";
 import {
   readBool,
   readByteSize,
@@ -31,9 +31,9 @@ import {
   readTextList,
   integerReader,
   enumReader,
-} from "../spec/fields.ts";
-import { readCommandLine } from "../spec/command-line.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "./row.ts";
+} from "../values/fields.ts";
+import { readCommandLine } from "../values/command-line.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 
 const passedToDocker = keyRow("engine");
 const handledByDavit = keyRow("davit");

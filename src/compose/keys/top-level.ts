@@ -1,8 +1,8 @@
 // Defines how davit supports the keys outside of services: the top-level keys and those under networks, volumes,
 // configs, secrets and include. Pure data.
 
-import { BACKUP_KEYS } from "../x-davit/backup.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "./row.ts";
+import { BACKUP_KEYS } from "../resources/volume-backup.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
 
 const handledByDavit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });

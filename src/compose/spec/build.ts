@@ -1,12 +1,12 @@
 // Reads the `build` key of a service into a build request for the user's local Docker engine. Nodes never build images;
 // they only receive finished images. Pure.
 
-import { builtImageName } from "#core/model/image.ts";
+import { builtImageName } from "#core/model/services/image.ts";
 import { type ComposeNode, get, type MapNode, textNode, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import { readExtraHosts } from "./fields.ts";
-import type { ComposeReader } from "./reader.ts";
+import { readExtraHosts } from "../values/fields.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** A secret for `RUN --mount=type=secret`. It is checked only when the image is built, so `value` may be missing. */
 type BuildSecret =

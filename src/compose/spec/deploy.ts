@@ -9,13 +9,13 @@ import type {
   RestartPolicy,
   ServiceMode,
   ServiceSpec,
-} from "#core/model/service-spec.ts";
-import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/update-policy.ts";
-import { attributeProblem, parseConstraint } from "#core/facts/constraint.ts";
+} from "#core/model/services/service-spec.ts";
+import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "#core/model/services/update-policy.ts";
+import { attributeProblem, parseConstraint } from "#core/facts/nodes/constraint.ts";
 import { type ComposeNode, get, type MapNode, mapAt, nonNull } from "../tree/node.ts";
 import { hasJobKeys, type JobKeys, readJobMode } from "../x-davit/job.ts";
-import { readMemory } from "./engine-values.ts";
-import type { ComposeReader } from "./reader.ts";
+import { readMemory } from "../values/engine-values.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** The default restart policy: always restart, with an initial delay of one second. */
 export const DEFAULT_RESTART: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };

@@ -1,8 +1,8 @@
 // Reads `gpus` and `deploy.resources.reservations.devices` into Docker device requests. Pure.
 
-import type { DeviceRequest } from "#contract/container.ts";
+import type { DeviceRequest } from "#contract/services/container.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 const ALL_DEVICES = -1;
 const COUNT_LIMITS = { min: -1, max: 1_024, integerOnly: true } as const;

@@ -6,7 +6,7 @@ import { type ReadFile, textOfFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /**
  * Limit on the total size of a stack's env and label files. A file is counted again each time it is referenced. A stack

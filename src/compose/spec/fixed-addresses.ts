@@ -3,7 +3,7 @@
 // example as a DNS server. Pure.
 
 import { type ComposeNode, get, type MapNode, type ScalarNode } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 const ADDRESS_KEYS = ["ipv4_address", "ipv6_address"] as const;
 /** Matches possible IP addresses inside a string: 172.20.0.2#5053, http://[fd00::2]/. */

@@ -1,10 +1,15 @@
 // Reads `healthcheck` and `x-davit.health` into a health spec. A probe in `x-davit.health` takes precedence over a
 // `healthcheck` command, because it was written for davit. Pure.
 
-import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
-import { HEALTH_TIMING_FIELDS, type HealthSpec, type HealthTimingField, type Probe } from "#core/model/service-spec.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
+import {
+  HEALTH_TIMING_FIELDS,
+  type HealthSpec,
+  type HealthTimingField,
+  type Probe,
+} from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { readProbe } from "../x-davit/health.ts";
 
 /**

@@ -1,9 +1,9 @@
 // Reads `links`. A link sets the start order and gives the target an alias that only the linking service can resolve.
 // Also warns about conflicts in `container_name`, an alias that every service can resolve. Pure.
 
-import type { ServiceLink } from "#core/model/service-spec.ts";
+import type { ServiceLink } from "#core/model/services/service-spec.ts";
 import { get, type MapNode } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** The links of each service, by service key. In a link, `service` is the key of the target and `name` is its alias. */
 export type Links = ReadonlyMap<string, readonly ServiceLink[]>;

@@ -1,10 +1,10 @@
 // Reads the top-level `networks` of a Compose file and the networks that each service joins. Pure.
 
-import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "#core/model/service-spec.ts";
+import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "#core/model/services/service-spec.ts";
 import { get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
-import { readExternal } from "./external.ts";
+import { readExternal } from "../values/external.ts";
 import { checkFixedAddresses } from "./fixed-addresses.ts";
-import { nonExtensionEntries, type ComposeReader } from "./reader.ts";
+import { nonExtensionEntries, type ComposeReader } from "../values/reader.ts";
 
 const MODES = ["host", "none", "bridge", "default"] as const;
 

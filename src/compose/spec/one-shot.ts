@@ -2,9 +2,9 @@
 // container, but davit always does. Most services without that key are servers, for which restarts are right. So only a
 // service that looks like a setup or migration script gets the warning. Pure.
 
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** Keys that indicate a long-running service. */
 const SERVER_KEYS = ["restart", "ports", "expose", "healthcheck", "scale", "x-davit"] as const;

@@ -1,12 +1,12 @@
 // Reads the `ports` of a service (short and long syntax) into port specs. If a range of host ports maps to one
 // container port, davit picks one free port from the range. Two ranges of equal length are mapped pairwise. Pure.
 
-import { hostIpProblem } from "#core/model/published-port.ts";
-import type { PortSpec } from "#core/model/service-spec.ts";
+import { hostIpProblem } from "#core/model/network/published-port.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { parsePortText } from "../tree/port-text.ts";
-import { parsePortRange, type PortRange } from "./values.ts";
+import { parsePortRange, type PortRange } from "../values/values.ts";
 
 /** The range from which a host port is picked when none is given, as in Swarm. */
 export const DYNAMIC_PORTS: PortRange = { from: 30_000, to: 32_767 };

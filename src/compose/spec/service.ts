@@ -1,11 +1,11 @@
 // Converts one service of the merged Compose file into a service spec. Unordered lists are sorted, so that the spec
 // hash does not depend on their order in the file. Pure except for reading the files that the service refers to.
 
-import { isImageName } from "#core/model/image-name.ts";
-import { builtImageName } from "#core/model/image.ts";
-import type { IngressSpec } from "#core/model/ingress.ts";
-import type { Mount } from "#core/model/mounts.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import { isImageName } from "#core/model/services/image-name.ts";
+import { builtImageName } from "#core/model/services/image.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import {
   DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
@@ -18,10 +18,10 @@ import {
   type ServiceSpec,
   type TaskTemplate,
   type RuntimeOptions,
-} from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+} from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { withExposedPorts } from "#core/assignments/readiness-ports.ts";
-import type { SpecPart, KeyRow } from "../keys/row.ts";
+import type { SpecPart, KeyRow } from "../values/key-row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
@@ -32,15 +32,15 @@ import { readOnLeaseLost, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
 import { readMode, readPlacement, readResources, readRestart, readUpdate, readAutomatic } from "./deploy.ts";
 import { readEnvFiles, readLabelFiles } from "./env-files.ts";
-import { readFields } from "./fields.ts";
+import { readFields } from "../values/fields.ts";
 import { readHealth } from "./health.ts";
 import { readHooks } from "./hooks.ts";
 import { readMounts, readTmpfs } from "./mounts.ts";
 import { comparePorts, readPorts } from "./ports.ts";
 import { mainServiceKeyOf, readAttachments, readNetworkMode } from "./networks.ts";
-import type { ComposeReader } from "./reader.ts";
-import type { ServiceContext } from "./service-context.ts";
-import { parsePortRange } from "./values.ts";
+import type { ComposeReader } from "../values/reader.ts";
+import type { ServiceContext } from "../resources/service-context.ts";
+import { parsePortRange } from "../values/values.ts";
 import { readDeviceRequests } from "./device-requests.ts";
 
 const SERVICE_KEY_PATTERN = "services.*";

@@ -1,11 +1,11 @@
 // Validates sidecars: services with `network_mode: service:NAME`, which share the network of the "main" service NAME.
 // Gives each sidecar as many replicas as its main service has. Pure.
 
-import { mainServiceOf } from "#core/facts/sidecars.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { mainServiceOf } from "#core/facts/services/sidecars.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { get, mapAt, type MapNode } from "../tree/node.ts";
 import { mainServiceKeyOf } from "./networks.ts";
-import type { ComposeReader } from "./reader.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** `specs` has the order of `activeServices`. `allServices` also has the services of other profiles. */
 export function withSidecarReplicas(

@@ -1,7 +1,7 @@
 // Defines the interface through which the Compose loader reads files. The loader itself does not access the disk.
 
-import type { FolderEntry, Permissions } from "#core/model/folder-contents.ts";
-import type { LocalEntry } from "#core/model/stored-folder.ts";
+import type { FolderEntry, Permissions } from "#core/model/volumes/folder-contents.ts";
+import type { LocalEntry } from "#core/model/volumes/stored-folder.ts";
 
 /** The result of reading a path. `isExecutable` means that the file has at least one execute bit set. */
 export type FileContent =

@@ -1,7 +1,7 @@
 // Resolves `extends`: merges the keys of a service onto its base service, which may be in another file. Pure: the
 // caller supplies the function that opens other files (`ExtendScope.open`).
 
-import { closestMatch } from "#core/model/closest-match.ts";
+import { closestMatch } from "#core/base/closest-match.ts";
 import { type MergeRuleTable, mergeNodes } from "./merge.ts";
 import {
   type ComposeNode,

@@ -1,7 +1,7 @@
 // Defines the tree of a parsed Compose file, and helpers for it. Each node has a source location, so that problems can
 // name file, line and column. Pure.
 
-import { compareText } from "#core/model/compare.ts";
+import { compareText } from "#core/base/compare.ts";
 
 export type SourceLocation = { readonly file: string; readonly line: number; readonly column: number };
 

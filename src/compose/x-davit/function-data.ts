@@ -1,10 +1,10 @@
 // Reads `x-davit.function.data`, which names the volume that holds a function's state. The function then has one task
 // that stops before its successor starts, and the volume's backups take consistent copies of its SQLite files. Pure.
 
-import { DATA_FOLDER, FILE_VARIABLES, functionHas, snapshotCommand } from "#core/model/function-files.ts";
-import type { ServiceSpec, VolumeSpec } from "#core/model/service-spec.ts";
-import { type KeyTable, keyRow } from "../keys/row.ts";
-import type { ServiceContext } from "../spec/service-context.ts";
+import { DATA_FOLDER, FILE_VARIABLES, functionHas, snapshotCommand } from "#core/model/functions/function-files.ts";
+import type { ServiceSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
+import type { ServiceContext } from "../resources/service-context.ts";
 import type { ComposeNode } from "../tree/node.ts";
 
 export const FUNCTION_DATA_KEYS: KeyTable = {

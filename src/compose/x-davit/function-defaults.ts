@@ -1,9 +1,9 @@
 // Applies default Compose keys to a serverless function, and rejects the keys that it cannot have. A function is a
 // service with `x-davit.function`, which runs a source file instead of an image. Pure.
 
-import { FUNCTION_IMAGE, FUNCTION_PORT } from "#core/model/function.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+import { FUNCTION_IMAGE, FUNCTION_PORT } from "#core/model/functions/function.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
 
 /** A default value for a key. The default is not applied if the file sets `path` or any of the `overridingPaths`. */

@@ -3,18 +3,18 @@
 // are static files that are served without calling the function. Pure except for reading files.
 
 import { posix } from "node:path";
-import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "#core/model/function-files.ts";
-import type { Mount } from "#core/model/mounts.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { FILE_VARIABLES, FILES_FOLDER, PACKAGES_FOLDER, WHOLE_FOLDER } from "#core/model/functions/function-files.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import {
   fileBytesOf,
   type LocalEntry,
   MAX_STORED_FOLDER_BYTES,
   MAX_STORED_FOLDER_ENTRIES,
-} from "#core/model/stored-folder.ts";
-import { type KeyTable, keyRow } from "../keys/row.ts";
-import { formatPathList } from "../spec/local-mounts.ts";
-import type { ServiceContext } from "../spec/service-context.ts";
+} from "#core/model/volumes/stored-folder.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
+import { formatPathList } from "../resources/local-mounts.ts";
+import type { ServiceContext } from "../resources/service-context.ts";
 import { type ComposeNode, get, type MapNode, nonNull, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { nodeAt } from "./function-defaults.ts";

@@ -2,8 +2,8 @@
 // apply, and the configuration files of other hosts. Pure except for reading files.
 
 import { posix } from "node:path";
-import { parseHeaders, parseRedirects } from "#core/model/site-rules.ts";
-import type { LocalEntry } from "#core/model/stored-folder.ts";
+import { parseHeaders, parseRedirects } from "#core/model/functions/site-rules.ts";
+import type { LocalEntry } from "#core/model/volumes/stored-folder.ts";
 import type { ReadFile } from "../tree/disk.ts";
 
 const PARSERS = { _redirects: parseRedirects, _headers: parseHeaders };

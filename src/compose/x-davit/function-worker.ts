@@ -1,9 +1,9 @@
 // Applies the `vars` and crons of a Wrangler file (the configuration of a Cloudflare Worker) to a serverless function.
 // What the Compose file or a flag sets takes precedence. Pure.
 
-import { RUNTIME_VARIABLES, type WorkerSettings } from "#core/model/function.ts";
-import type { ContainerSpec } from "#core/model/service-spec.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+import { RUNTIME_VARIABLES, type WorkerSettings } from "#core/model/functions/function.ts";
+import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { type MapNode, textNode, withEntry } from "../tree/node.ts";
 import { nodeAt } from "./function-defaults.ts";
 

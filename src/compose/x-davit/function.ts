@@ -4,15 +4,15 @@
 // each scheduled time, regardless of the replica count. The module has no side effects.
 
 import { posix } from "node:path";
-import { FOLDER_ROOT } from "#core/model/folder-contents.ts";
-import { FILE_VARIABLES, functionHas } from "#core/model/function-files.ts";
-import { BUNDLE_FOLDER, FUNCTION_PORT, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "#core/model/function.ts";
-import { DEFAULT_RESPONSE_TIMEOUT_MS } from "#core/model/ingress.ts";
-import type { FolderMount } from "#core/model/mounts.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
-import { DEFAULT_UPDATE_POLICY } from "#core/model/update-policy.ts";
-import { type KeyTable, keyRow } from "../keys/row.ts";
-import type { ServiceContext } from "../spec/service-context.ts";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
+import { FILE_VARIABLES, functionHas } from "#core/model/functions/function-files.ts";
+import { BUNDLE_FOLDER, FUNCTION_PORT, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "#core/model/functions/function.ts";
+import { DEFAULT_RESPONSE_TIMEOUT_MS } from "#core/model/network/ingress.ts";
+import type { FolderMount } from "#core/model/services/mounts.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
+import { DEFAULT_UPDATE_POLICY } from "#core/model/services/update-policy.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
+import type { ServiceContext } from "../resources/service-context.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { FUNCTION_DATA_KEYS, withData } from "./function-data.ts";

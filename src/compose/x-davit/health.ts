@@ -2,9 +2,9 @@
 // are `{http: {port: 8080, path: /healthz}}`, `{tcp: {port: 5432}}` and `{grpc: {port: 50051}}`. Optional sibling keys
 // are interval, timeout, retries, start_period and start_interval.
 
-import type { Probe } from "#core/model/service-spec.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+import type { Probe } from "#core/model/services/service-spec.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
 const HEALTH_KEY_PATTERN = "services.*.x-davit.health";

@@ -13,10 +13,10 @@ import {
   redirectProblems,
   routeKey,
   tcpProblems,
-} from "#core/model/ingress.ts";
+} from "#core/model/network/ingress.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
 
 /** The path of `x-davit.ingress` in the table of Compose keys. The star stands for any service name. */
 const INGRESS_KEY_PATTERN = "services.*.x-davit.ingress";

@@ -1,12 +1,12 @@
 // Reads `x-davit.schedule`, `x-davit.after` and `x-davit.job`, which define when and how a job runs. A service is a job
 // if it has one of these keys, or if `deploy.mode` is replicated-job or global-job.
 
-import { type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "#core/model/job.ts";
-import type { RestartPolicy, ServiceMode } from "#core/model/service-spec.ts";
+import { type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "#core/model/services/job.ts";
+import type { RestartPolicy, ServiceMode } from "#core/model/services/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../keys/row.ts";
-import type { ComposeReader } from "../spec/reader.ts";
-import { readSchedule } from "../spec/schedule.ts";
+import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
+import { readSchedule } from "../values/schedule.ts";
 
 export const JOB_KEYS: KeyTable = {
   [`${X_DAVIT_PATH}.schedule`]: keyRow(

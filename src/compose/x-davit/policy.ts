@@ -1,10 +1,10 @@
 // Reads `x-davit.policy`, which lists the services that may connect to a service, and on which ports. Without a policy,
 // all services on a common network may connect to every port.
 
-import { compareBy, compareText } from "#core/model/compare.ts";
-import type { AllowedCaller, PortProtocol, EndpointSpec } from "#core/model/service-spec.ts";
-import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+import { compareBy, compareText } from "#core/base/compare.ts";
+import type { AllowedCaller, PortProtocol, EndpointSpec } from "#core/model/services/service-spec.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
 
 const POLICY_PATH = "services.*.x-davit.policy";

@@ -2,10 +2,10 @@
 // except for reading files.
 
 import { posix } from "node:path";
-import { elfArchitectureOf, isElf } from "#core/model/elf.ts";
-import { isInside, isSandboxed, PROGRAM_FOLDER, SANDBOX_HOST_FOLDERS } from "#core/model/program.ts";
-import type { ContainerSpec } from "#core/model/service-spec.ts";
-import type { LocalEntry } from "#core/model/stored-folder.ts";
+import { elfArchitectureOf, isElf } from "#core/base/elf.ts";
+import { isInside, isSandboxed, PROGRAM_FOLDER, SANDBOX_HOST_FOLDERS } from "#core/model/services/program.ts";
+import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import type { LocalEntry } from "#core/model/volumes/stored-folder.ts";
 
 export const EXECUTE_BITS = 0o111;
 /** Linux reads this much of a script's first line. */

@@ -1,11 +1,11 @@
 // Reads `x-davit.scale`, which sets two things: how a service scales down when it is idle, and, with `max`, how its
 // number of replicas follows its load.
 
-import { optionalField } from "#core/model/optional-field.ts";
-import { clampToBounds, MIN_IDLE_MS } from "#core/model/scale.ts";
-import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "#core/model/service-spec.ts";
-import { type KeyTable, keyRow } from "../keys/row.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+import { optionalField } from "#core/base/optional-field.ts";
+import { clampToBounds, MIN_IDLE_MS } from "#core/facts/services/scale.ts";
+import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
+import { type KeyTable, keyRow } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
 const SCALE_PATH = "services.*.x-davit.scale";

@@ -3,7 +3,7 @@
 // they do not change its hash.
 
 import { posix } from "node:path";
-import { optionalField } from "#core/model/optional-field.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import {
   type Affinity,
   MAX_DRAIN_MS,
@@ -12,10 +12,10 @@ import {
   type PlacementSpec,
   type PlacementStrategy,
   type TaskTemplate,
-} from "#core/model/service-spec.ts";
-import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../keys/row.ts";
-import { readDurationMs, readTextList } from "../spec/fields.ts";
-import type { ComposeReader } from "../spec/reader.ts";
+} from "#core/model/services/service-spec.ts";
+import { type KeyTable, rowsForChildKeys, keyRow, X_DAVIT_PATH } from "../values/key-row.ts";
+import { readDurationMs, readTextList } from "../values/fields.ts";
+import type { ComposeReader } from "../values/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { FUNCTION_KEYS } from "./function.ts";
 import { HEALTH_KEYS } from "./health.ts";

@@ -2,10 +2,10 @@
 // canary and blue-green strategies, percentages, and a progress deadline. Unset options are omitted, so that they do
 // not change the hash of the service's specification.
 
-import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
-import { type KeyTable, keyRow, X_DAVIT_PATH } from "../keys/row.ts";
-import type { ComposeReader } from "../spec/reader.ts";
-import { parseDuration } from "../spec/values.ts";
+import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
+import { type KeyTable, keyRow, X_DAVIT_PATH } from "../values/key-row.ts";
+import type { ComposeReader } from "../values/reader.ts";
+import { parseDuration } from "../values/values.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
 export const UPDATE_KEYS: KeyTable = {

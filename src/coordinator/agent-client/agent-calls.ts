@@ -2,8 +2,8 @@
 
 import type { Duplex } from "node:stream";
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { NodeTrafficStats } from "#core/model/traffic-stats.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
 import type { CurrentListener, Node } from "#core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery } from "#core/protocol/agent-api.ts";
 import type { TaskStreamRequest } from "#core/protocol/task-streams.ts";

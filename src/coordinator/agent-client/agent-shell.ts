@@ -1,6 +1,6 @@
 // Runs commands as root on a node through its agent. Agent upgrades use this, so they need no SSH login.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostCommandHeader } from "#core/protocol/agent-api.ts";
 import type { HostCommands } from "#ports/host-shell.ts";

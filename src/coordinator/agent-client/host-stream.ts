@@ -2,7 +2,7 @@
 // memory use bounded. The program is killed when the connection closes.
 
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf, rethrowAsTooOld } from "#core/model/errors.ts";
+import { DavitError, reasonOf, rethrowAsTooOld } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { HostStreamExit } from "#core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, type ExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";

@@ -2,7 +2,7 @@
 // format as `exec`.
 
 import type { Duplex } from "node:stream";
-import { DavitError, ignoreNotFound } from "#core/model/errors.ts";
+import { DavitError, ignoreNotFound } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import { type CopyRequest, dockerCopyArgv, type TaskStreamRequest } from "#core/protocol/task-streams.ts";
 import type { AgentClient } from "./client.ts";

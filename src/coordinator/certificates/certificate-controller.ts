@@ -12,8 +12,13 @@ import {
   switchSpares,
 } from "#core/ingress/certificate-changes.ts";
 import { type RequiredCertificate, planCertificates } from "#core/ingress/plan-certificates.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { AcmeAccount, CertificateAuthority, Certificate, EncryptedCertificate } from "#core/model/certificate.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type {
+  AcmeAccount,
+  CertificateAuthority,
+  Certificate,
+  EncryptedCertificate,
+} from "#core/model/network/certificate.ts";
 import type { Change } from "#core/model/records.ts";
 import { findCluster } from "#core/model/world.ts";
 import {
@@ -25,7 +30,7 @@ import {
   type RenewalInfo,
 } from "#ports/certificate-issuer.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 
 const DAY_MS = 86_400_000;
 const CA_LIFETIME_MS = 3_650 * DAY_MS;

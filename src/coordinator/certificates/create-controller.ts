@@ -6,14 +6,14 @@ import { createAcmeIssuer } from "#certificates/acme.ts";
 import { createDnsHook } from "#certificates/dns-hook.ts";
 import { describePem } from "#certificates/inspect.ts";
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { CertificateIssuer, CertificateFactory } from "#ports/certificate-issuer.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Hasher } from "#ports/hasher.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
-import type { Coordinator } from "../coordinator.ts";
+import type { Coordinator } from "../control/coordinator.ts";
 import { CertificateController } from "./certificate-controller.ts";
-import type { UpOptions } from "../options.ts";
+import type { UpOptions } from "../base/options.ts";
 
 const CERTIFICATE_FACTORY: CertificateFactory = {
   newKey,

@@ -2,14 +2,14 @@
 // actual state towards the desired state. The base class serialises its runs, logs and retries failures, and keeps the
 // last result for `davit status`.
 
-import type { ControllerStatus } from "#contract/controllers.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Change } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import type { CommitQueue } from "../base/commit-queue.ts";
 import { WorkQueue } from "./work-queue.ts";
 
 const DEFAULT_RETRY_MS = 5_000;

@@ -1,7 +1,7 @@
 // Starts all controllers in order, and stops them in reverse order.
 
-import type { ControllerStatus } from "#contract/controllers.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Log } from "#ports/log.ts";
 import type { Controller } from "./controller.ts";
 

@@ -2,8 +2,8 @@
 // has expired. The queue does not store waiting jobs. Instead, `onReady` wakes the controller, which reads the state
 // again and submits the jobs that are still needed.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 
 const FIRST_BACKOFF_MS = 1_000;

@@ -5,7 +5,7 @@
 import { connect, isIP } from "node:net";
 import { join } from "node:path";
 import { type ApiServer, listenOnSocket } from "#api/serve.ts";
-import { dashboardOf } from "#core/model/dashboard.ts";
+import { dashboardOf } from "#core/facts/access/dashboard.ts";
 import type { TunnelSocket } from "#core/protocol/tunnel.ts";
 import { loadAssets } from "#dashboard/assets.ts";
 import { DashboardHandler, type AccessPolicy } from "#dashboard/handler.ts";

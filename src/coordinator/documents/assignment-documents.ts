@@ -2,10 +2,10 @@
 // sections, each with a hash. Task sections are cached per record. Records are immutable, so an unchanged record yields
 // an unchanged section.
 
-import { isOnHoldFor } from "#core/facts/blocked-volumes.ts";
-import { otherCopiesOf } from "#core/facts/other-copies.ts";
-import { usedConfigIds } from "#core/facts/used-configs.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import { isOnHoldFor } from "#core/facts/volumes/blocked-volumes.ts";
+import { otherCopiesOf } from "#core/facts/volumes/other-copies.ts";
+import { usedConfigIds } from "#core/facts/services/used-configs.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { ServiceVersion, Task } from "#core/model/records.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "#core/model/assignments.ts";
 import { findCluster, type State, versionKey } from "#core/model/world.ts";
@@ -13,7 +13,7 @@ import { routedVersionOf } from "#core/assignments/readiness-ports.ts";
 import { stoppingAssignment } from "#core/assignments/stopping-assignment.ts";
 import { nodeAssignment, taskSectionKey, taskAssignment } from "#core/assignments/assignments.ts";
 import type { Hasher } from "#ports/hasher.ts";
-import { sentPartsOf } from "#core/model/sent-files.ts";
+import { sentPartsOf } from "#core/model/volumes/sent-files.ts";
 import { sentFileFields } from "#core/assignments/sent-files.ts";
 
 type Section = Assignments["sections"][string];

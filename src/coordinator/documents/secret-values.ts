@@ -1,6 +1,6 @@
 // Looks up secret values for nodes. A node receives a value only while it runs a task that uses the secret.
 
-import { secretValueIdsOf } from "#core/model/secret.ts";
+import { secretValueIdsOf } from "#core/model/access/secret.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 
 /** Returns the decrypted value as Base64, or undefined if none of these tasks uses the secret. */

@@ -1,7 +1,7 @@
 // Cleans up the images that the coordinator stores. It removes the images that no service needs, then deletes their
 // layers from the coordinator's disk.
 
-import { pruneUnusedImages } from "#core/commands/images.ts";
+import { pruneUnusedImages } from "#core/commands/images/images.ts";
 import { deleteUnusedLayers } from "#images/unused-layers.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

@@ -1,10 +1,10 @@
 // Rotates the key that signs tokens (the issuer key) every month, without a restart. An old key is kept while its
 // tokens may still be in use. Pure functions decide what to do, and the controller calls them periodically.
 
-import { isEdgeNode } from "#core/facts/sites.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
 import type { IssuerKey, UserToken } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
-import type { CommitRequest } from "../commit-queue.ts";
+import type { CommitRequest } from "../base/commit-queue.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const DAY_MS = 86_400_000;

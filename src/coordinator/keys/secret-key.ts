@@ -16,7 +16,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { ENCRYPTION_KEY_BYTES } from "#auth/encryption.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { syncPath } from "#disk/sync.ts";
 import type { Random } from "#ports/random.ts";

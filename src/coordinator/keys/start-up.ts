@@ -5,15 +5,15 @@
 import { createIssuerKey } from "#auth/keys.ts";
 import { encrypt } from "#auth/encryption.ts";
 import { createSigner } from "#auth/signer.ts";
-import { ID_BYTES, idFromBytes } from "#core/model/ids.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import { ID_BYTES, idFromBytes } from "#core/base/ids.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Change, Cluster, IssuerKey } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Random } from "#ports/random.ts";
 import type { Signer } from "#ports/signer.ts";
 import type { LoadedState, Store } from "#ports/store.ts";
-import { createKeyPair } from "#ssh/key-pair.ts";
+import { createKeyPair } from "#ssh/base/key-pair.ts";
 
 /** The number of recent epochs that are sent to agents. A node that has missed more must join the cluster again. */
 export const MAX_EPOCHS_SENT = 1_000;

@@ -1,8 +1,8 @@
 // Creates the tokens that the coordinator sends to agents, and checks the claims in an agent's reply. Signing and
 // verification are injected.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { Epoch } from "#core/model/lease.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { Epoch } from "#core/model/nodes/lease.ts";
 import type { Cluster, IssuerKey, Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { Clock } from "#ports/clock.ts";

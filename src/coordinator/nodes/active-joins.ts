@@ -1,8 +1,8 @@
 // Tracks the hosts that are currently joining and their running steps, so that other clients can watch a join's
 // progress.
 
-import type { JoiningHost } from "#api/backend.ts";
-import type { JoinProgress } from "#contract/nodes.ts";
+import type { JoiningHost } from "#api/backend/backend.ts";
+import type { JoinProgress } from "#contract/nodes/nodes.ts";
 
 export class ActiveJoins {
   readonly #hosts = new Map<string, JoiningHost & { readonly steps: Map<string, string> }>();

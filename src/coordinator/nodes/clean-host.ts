@@ -2,12 +2,12 @@
 // that the agent still belongs to that node, and runs the removal script. That script was installed when the host
 // joined the cluster. Volumes are kept.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { RemovedNode } from "#core/model/host-leftovers.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import type { AgentFrame } from "#core/protocol/frames.ts";
-import { uninstallFromHost } from "#ssh/bootstrap/remove-host.ts";
-import type { NodeLinks } from "#ssh/node-links.ts";
-import { permanentLoginFailure } from "#ssh/permanent-login-failures.ts";
+import { uninstallFromHost } from "#ssh/install/remove-host.ts";
+import type { NodeLinks } from "#ssh/links/node-links.ts";
+import { permanentLoginFailure } from "#ssh/connection/permanent-login-failures.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
 import { type CleanupResult, HostCleanupController } from "./host-cleanup-controller.ts";

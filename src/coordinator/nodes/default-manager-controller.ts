@@ -1,7 +1,7 @@
 // Keeps a node marked as the default manager, so that Swarm's `node.role == manager` works before a user has promoted a
 // node. The controller checks at start-up, and after each change to a node or to a service's specification.
 
-import { chooseDefaultManager } from "#core/commands/nodes.ts";
+import { chooseDefaultManager } from "#core/commands/nodes/nodes.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 export class DefaultManagerController extends Controller {

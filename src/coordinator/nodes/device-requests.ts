@@ -3,17 +3,17 @@
 
 import { isIP } from "node:net";
 import { z } from "@hono/zod-openapi";
-import { hasUnreportedVolumes } from "#core/commands/add-node.ts";
-import { type CommandContext, withAudit } from "#core/commands/command.ts";
-import { requestEdgeUpgrade } from "#core/commands/edge-upgrades.ts";
-import { admitDevice, checkDevice, openInvitationsOf } from "#core/commands/invitations.ts";
-import { volumesOnRemovedNodes } from "#core/commands/volumes/node-data.ts";
-import { clusterOf, nodesAtSameAddress } from "#core/facts/nodes.ts";
-import { gatewaysOf } from "#core/facts/sites.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import { invariant } from "#core/model/invariant.ts";
-import type { NodeInvitation } from "#core/model/node-invitation.ts";
+import { hasUnreportedVolumes } from "#core/commands/nodes/add-node.ts";
+import { type CommandContext, withAudit } from "#core/commands/base/command.ts";
+import { requestEdgeUpgrade } from "#core/commands/nodes/edge-upgrades.ts";
+import { admitDevice, checkDevice, openInvitationsOf } from "#core/commands/nodes/invitations.ts";
+import { volumesOnRemovedNodes } from "#core/commands/nodes/node-data.ts";
+import { clusterOf, nodesAtSameAddress } from "#core/facts/nodes/nodes.ts";
+import { gatewaysOf } from "#core/facts/nodes/sites.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { invariant } from "#core/base/invariant.ts";
+import type { NodeInvitation } from "#core/model/nodes/node-invitation.ts";
 import { DEFAULT_MESH_PORT } from "#core/model/records.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";
 import type { Clock } from "#ports/clock.ts";
@@ -24,8 +24,8 @@ import {
   UNKNOWN_INVITATION_LINE,
   verifyMessage,
 } from "#ssh/invitation/messages.ts";
-import type { CommitQueue } from "../commit-queue.ts";
-import type { Coordinator } from "../coordinator.ts";
+import type { CommitQueue } from "../base/commit-queue.ts";
+import type { Coordinator } from "../control/coordinator.ts";
 import { describeReplacedNodes, servicesByPublishedPort } from "./join.ts";
 
 export type DeviceRequestsInput = {

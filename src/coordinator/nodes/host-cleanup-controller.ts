@@ -2,12 +2,12 @@
 // run again after the next boot. Retries with backoff for CLEANUP_TIMEOUT_MS, then gives up with an event. Also deletes
 // the records of removed nodes once nothing refers to them.
 
-import { isRemovedNodeNeeded } from "#core/commands/volumes/node-data.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { RemovedNode } from "#core/model/host-leftovers.ts";
+import { isRemovedNodeNeeded } from "#core/commands/nodes/node-data.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import type { EventDraft } from "#core/model/records.ts";
-import type { PermanentLoginFailure } from "#ssh/permanent-login-failures.ts";
+import type { PermanentLoginFailure } from "#ssh/connection/permanent-login-failures.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**

@@ -1,13 +1,13 @@
 // Changes how the coordinator reaches a node: accepts a new host key, and removes the cluster's key from jump hosts that
 // no node needs any more.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
-import { fingerprintOfKeyLine } from "#ssh/host-keys.ts";
-import type { NodeLinks } from "#ssh/node-links.ts";
-import { formatTarget } from "#ssh/target.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import { fingerprintOfKeyLine } from "#ssh/keys/host-keys.ts";
+import type { NodeLinks } from "#ssh/links/node-links.ts";
+import { formatTarget } from "#ssh/base/target.ts";
+import type { NodeId } from "#core/base/ids.ts";
 
 export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "revokeKeyOnJumpHost">;
 

@@ -1,16 +1,16 @@
 // Replaces the host of a dead node with a fresh one. The new host is set up first, so the cluster stays as it is if that
 // fails. The old node must be dead both before and after that.
 
-import type { Backend } from "#api/backend.ts";
-import type { JoinProgress, JoinRequest } from "#contract/nodes.ts";
-import { replaceNode } from "#core/commands/replace-node.ts";
-import { findByNameOrId } from "#core/commands/resolve.ts";
-import { isLost } from "#core/facts/nodes.ts";
-import { deepEqual } from "#core/model/canonical.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import type { Backend } from "#api/backend/backend.ts";
+import type { JoinProgress, JoinRequest } from "#contract/nodes/nodes.ts";
+import { replaceNode } from "#core/commands/nodes/replace-node.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { isLost } from "#core/facts/nodes/nodes.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
-import { formatAddress } from "#ssh/target.ts";
+import { formatAddress } from "#ssh/base/target.ts";
 import type { NodeJoiner, Replacement } from "./join.ts";
 import { type AccessLinks, removeKeyFromUnusedJumpHosts } from "./node-access.ts";
 

@@ -2,7 +2,7 @@
 // and WireGuard repeats a handshake that came too early only after 5 s. Until then, connections between them hang.
 
 import { evaluatePeer } from "#core/mesh/evaluate-peer.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { AgentCalls } from "../agent-client/agent-calls.ts";

@@ -2,7 +2,7 @@
 // So each request turns off whatever the receiving service would interpret: mentions, markup and link previews.
 
 import { createHmac } from "node:crypto";
-import type { NotificationChannelKind } from "#contract/constants.ts";
+import type { NotificationChannelKind } from "#contract/base/constants.ts";
 import type { HttpAddress } from "#core/notifications/address.ts";
 import { type Message, senderPrefix } from "#core/notifications/message.ts";
 

@@ -2,14 +2,14 @@
 // core/notifications. The notification state is stored as one setting instead of records, so that saving it wakes no
 // other controller. If saving fails, the pings stop. Messages are still sent, so that a full disk gets reported.
 
-import type { NotificationBackend } from "#api/notification-backend.ts";
-import type { ControllerStatus } from "#contract/controllers.ts";
-import type { NotificationChannelView, NotificationView } from "#contract/notifications.ts";
-import type { ClusterProblem } from "#contract/status.ts";
-import { notificationChannels } from "#core/commands/notification-channels.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import { ID_BYTES, idFromBytes } from "#core/model/ids.ts";
-import type { NotificationChannel } from "#core/model/notification-channel.ts";
+import type { NotificationBackend } from "#api/backend/notification-backend.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { NotificationChannelView, NotificationView } from "#contract/monitoring/notifications.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { notificationChannels } from "#core/commands/cluster/notification-channels.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { ID_BYTES, idFromBytes } from "#core/base/ids.ts";
+import type { NotificationChannel } from "#core/model/cluster/notification-channel.ts";
 import { markIfLate } from "#core/notifications/late-messages.ts";
 import { type Envelope, type Message, testMessage } from "#core/notifications/message.ts";
 import {

@@ -1,7 +1,7 @@
 // Sends one HTTP request to a notification channel, and explains why the request failed. The explanation comes from the
 // status code alone, because the body of a response may repeat the channel's URL, which is secret.
 
-import type { NotificationChannelKind } from "#contract/constants.ts";
+import type { NotificationChannelKind } from "#contract/base/constants.ts";
 import type { HttpAddress } from "#core/notifications/address.ts";
 import type { SendFailure } from "#core/notifications/outbox.ts";
 import { describeConnectionError, SEND_TIMEOUT_MS } from "./connection-errors.ts";

@@ -1,7 +1,7 @@
 // Sends a message or a ping to a notification channel of any kind, such as email. This is the only place that decrypts
 // a channel's address.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { parseHttpAddress, parseSmtpAddress } from "#core/notifications/address.ts";
 import type { Clock } from "#ports/clock.ts";
 import { REQUEST_BUILDERS } from "./http-requests.ts";

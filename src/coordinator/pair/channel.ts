@@ -2,8 +2,8 @@
 // closes the stream if a reply is late. The primary coordinator uses channels to talk to its standby. Both also use
 // channels to talk to the witness, the agent that breaks ties between them.
 
-import { DavitError } from "#core/model/errors.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { PeerStream } from "#ports/pair.ts";
 

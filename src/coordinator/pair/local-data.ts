@@ -1,11 +1,11 @@
 // Caches the state of this coordinator's own database and disk, so that heartbeats never wait for the disk. Both
 // coordinators of a pair use this cache: the primary and the standby.
 
-import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
-import { ID_BYTES, idFromBytes, type NodeId } from "#core/model/ids.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
+import { ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Node } from "#core/model/records.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { State } from "#core/model/world.ts";
 import type { DiskState } from "#core/pair/messages.ts";
 import { type DatabaseHead, DISK_STALL_TIMEOUT_MS, isSamePairRecord, type PairRecord } from "#core/pair/pair-record.ts";

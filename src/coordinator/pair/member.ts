@@ -4,11 +4,11 @@
 // class. The witness is an agent whose vote breaks ties between the two members. The pair record names the primary. It
 // is stored in the database, and read here as `head.row`.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { ID_BYTES, idFromBytes, type NodeId } from "#core/model/ids.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { ID_BYTES, idFromBytes, type NodeId } from "#core/base/ids.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { Node } from "#core/model/records.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import { emptyState, type State } from "#core/model/world.ts";
 import type { PairReplyBody, PairRequest } from "#core/pair/messages.ts";
 import { isPaired, MEMBER_FILE, type MemberIdentity, otherMember, type PairRecord } from "#core/pair/pair-record.ts";

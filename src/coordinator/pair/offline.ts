@@ -1,7 +1,7 @@
 // Reads and changes the stored state of one member of a pair (a primary coordinator and its standby), while that
 // member's coordinator is not running.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { recordForForcedTakeover, MEMBER_FILE, type MemberIdentity, type PairRecord } from "#core/pair/pair-record.ts";
 import type { PairMemberStore } from "#ports/pair.ts";
 

@@ -4,9 +4,9 @@
 // a witness (normally the agent on a third node) grants to only one member. A member needs the votes to continue alone.
 // The pair record (`head.row`) is the database record with the roles and the votes.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { HeartbeatReply, PairReplyBody, PairHeartbeat } from "#core/pair/messages.ts";
 import {
   recordForSolePrimary,

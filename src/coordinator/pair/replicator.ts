@@ -4,10 +4,10 @@
 // arrive before the data that refers to them. A "head" says how far a database has been written. Its field `row` is the
 // pair record, which holds the roles of the two coordinators.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { StoredImage } from "#core/model/image.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
 import { DATA_PART_CHARS } from "#core/pair/messages.ts";
 import {
   type DatabaseHead,

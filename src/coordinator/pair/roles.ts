@@ -3,9 +3,9 @@
 // permission) from the standby, or while it runs alone. A process that has run the coordinator must restart to become
 // the standby.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import { type DatabaseHead, isPaired, stepDownReason, type StepDownReason } from "#core/pair/pair-record.ts";
 import type { PairProblemCause } from "#core/pair/status.ts";
 import type { Timer } from "#ports/clock.ts";

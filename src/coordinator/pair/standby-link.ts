@@ -1,7 +1,7 @@
 // Opens the primary coordinator's connections to the standby coordinator.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { PairReplyBody, PairRequestBody, PairReply, PairRequest } from "#core/pair/messages.ts";
 import type { DatabaseHead } from "#core/pair/pair-record.ts";
 import { Channel, BufferedStream } from "./channel.ts";

@@ -4,7 +4,7 @@
 // over, the standby needs the votes: single-use tokens that a witness (normally the agent on a third node) grants to
 // only one member.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { DataPart, HeartbeatReply, PairReplyBody, PairHeartbeat, PairRequest } from "#core/pair/messages.ts";
 import {
   acceptsData,

@@ -2,8 +2,8 @@
 // changes that make the restored state match the tasks that run on the nodes. An epoch identifies one start of a
 // coordinator. Pure.
 
-import { clusterOf } from "#core/facts/nodes.ts";
-import { type StateBackupVersion, parseStateBackupName } from "#core/model/state-backup.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { type StateBackupVersion, parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { Adoption } from "#core/restore/adopt.ts";
 import type { NodePreview, RestorePreview, RestoreRequest } from "#ports/restorer.ts";
 import type { LoadedState } from "#ports/store.ts";

@@ -2,7 +2,7 @@
 // function is a service that runs a source file instead of an image. The controller checks at start-up and after each
 // change to a node.
 
-import { syncFunctionRuntime } from "#core/commands/function-runtime.ts";
+import { syncFunctionRuntime } from "#core/commands/services/function-runtime.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 export class FunctionRuntimeController extends Controller {

@@ -2,8 +2,8 @@
 // connection closes. This controller removes the temporary services that were created before the coordinator restarted,
 // and the temporary services whose command has ended.
 
-import { removeOneOffs } from "#core/commands/one-off.ts";
-import { runKey } from "#core/model/job.ts";
+import { removeOneOffs } from "#core/commands/stacks/one-off.ts";
+import { runKey } from "#core/model/services/job.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /** How long a container is kept after its command has ended, so that a slow client can read the remaining output. */

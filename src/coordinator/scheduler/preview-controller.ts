@@ -1,6 +1,6 @@
 // Removes previews (stacks that were deployed with `--expires`) when they expire.
 
-import { type CommandContext, withAudit } from "#core/commands/command.ts";
+import { type CommandContext, withAudit } from "#core/commands/base/command.ts";
 import { previewExpiries, removeExpiredPreview } from "#core/commands/stacks/previews.ts";
 import { recordFormerNames } from "#core/confinement/former-names.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

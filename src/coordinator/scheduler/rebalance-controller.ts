@@ -2,11 +2,11 @@
 // waiting time is kept only in memory, so a coordinator restart resets it. Moves that have started are stored and
 // continue after a restart. It also brings companions (services that need one host) together again.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import type { ServiceId } from "#core/model/ids.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import type { ServiceId } from "#core/base/ids.ts";
 import type { Service } from "#core/model/records.ts";
-import { spreadServiceTasks } from "#core/commands/rebalance.ts";
-import { formatRoundedDuration } from "#core/facts/rollouts.ts";
+import { spreadServiceTasks } from "#core/commands/services/rebalance.ts";
+import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import { areTasksMoving, separatedServices, singleNodeServices } from "#core/place/rebalance.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 

@@ -7,9 +7,9 @@ import {
   planIdleScaleDown,
   servicesToWake,
   wakeServices,
-} from "#core/commands/idle-scaling.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId, ServiceId } from "#core/model/ids.ts";
+} from "#core/commands/services/idle-scaling.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId, ServiceId } from "#core/base/ids.ts";
 import type { ActivityFrame } from "#core/protocol/frames.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 

@@ -4,13 +4,13 @@
 // a cache lists as up to date, except for a periodic recheck.
 
 import { DraftState } from "#core/model/draft-state.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import { batchIdSourceFrom, idFromBytes, ID_BYTES } from "#core/model/ids.ts";
-import type { NextRunTime } from "#core/model/job.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { batchIdSourceFrom, idFromBytes, ID_BYTES } from "#core/base/ids.ts";
+import type { NextRunTime } from "#core/model/services/job.ts";
 import type { Change, EventDraft } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { type Plan, plan } from "#core/plan/plan.ts";
-import { stepToChanges, type Step } from "#core/plan/step.ts";
+import { stepToChanges, type Step } from "#core/plan/tasks/step.ts";
 import { describeStep, stepToEvent } from "#core/plan/describe-step.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";
 import type { Random } from "#ports/random.ts";

@@ -2,7 +2,7 @@
 // the network of another service (`network_mode: service:NAME`). The controller checks at start-up and after each
 // change to a service.
 
-import { scaleSidecars } from "#core/commands/sidecars.ts";
+import { scaleSidecars } from "#core/commands/services/sidecars.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 export class SidecarController extends Controller {

@@ -4,14 +4,14 @@
 // sent, replaced or deleted based on possibly stale data.
 
 import { type Acceptance, type CoordinatorPause, type NodeVote, evaluateAcceptance } from "#core/lease/acceptance.ts";
-import { isEdgeNode } from "#core/facts/sites.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { isEdgeNode } from "#core/facts/nodes/sites.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { supports } from "#core/model/features.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import { STATE_BACKUPS_FOLDER } from "#core/model/state-backup.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { STATE_BACKUPS_FOLDER } from "#core/model/cluster/state-backup.ts";
 import type { Log } from "#ports/log.ts";
-import { STATE_DIR } from "#ssh/paths.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import { STATE_DIR } from "#ssh/base/paths.ts";
+import type { CommitQueue } from "../base/commit-queue.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
 /**

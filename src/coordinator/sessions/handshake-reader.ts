@@ -1,7 +1,7 @@
 // Reads the agent's frames during the handshake of a session, and converts a refusal or a timeout to an error.
 
-import { DavitError, type ErrorCode } from "#core/model/errors.ts";
-import { scaledTimeoutMs } from "#core/model/lease.ts";
+import { DavitError, type ErrorCode } from "#core/base/errors.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { AgentFrame, RefuseFrame } from "#core/protocol/frames.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ControlStream } from "#ports/node-session.ts";

@@ -3,11 +3,11 @@
 // tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
 // are passed to the `SessionEvents` callbacks.
 
-import { isEdgeNode, leaseMsOf } from "#core/facts/sites.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { isEdgeNode, leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { supports } from "#core/model/features.ts";
-import type { NodeId, TaskId } from "#core/model/ids.ts";
-import { EDGE_OVERDUE_MS, type EpochHistory } from "#core/model/lease.ts";
+import type { NodeId, TaskId } from "#core/base/ids.ts";
+import { EDGE_OVERDUE_MS, type EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Node, TaskStatus } from "#core/model/records.ts";
 import type { AppliedGenerations } from "#core/model/world.ts";
 import {
@@ -23,7 +23,7 @@ import {
   type ConfigRequest,
   type Welcome,
 } from "#core/protocol/frames.ts";
-import { jsonBytes } from "#core/model/sizes.ts";
+import { jsonBytes } from "#core/base/sizes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { ControlStream } from "#ports/node-session.ts";

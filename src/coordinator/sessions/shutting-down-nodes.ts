@@ -1,10 +1,10 @@
 // Tracks nodes whose hosts are shutting down. Sends each such node the number of its tasks that are still moving to
 // other nodes. The node finishes its shutdown when that number is zero.
 
-import type { NodeId } from "#core/model/ids.ts";
-import { type ShutdownTasks, shutdownTasksOf } from "#core/plan/moves.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { type ShutdownTasks, shutdownTasksOf } from "#core/plan/tasks/moves.ts";
 import type { Log } from "#ports/log.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import type { CommitQueue } from "../base/commit-queue.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
 export type ShuttingDownNodesInput = {

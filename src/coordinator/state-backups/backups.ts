@@ -3,15 +3,15 @@
 // coordinator's current start), which is the last entry of `epochHistory`.
 
 import packageJson from "../../../package.json" with { type: "json" };
-import type { EpochHistory } from "#core/model/lease.ts";
-import type { BackupManifest, PackedBackup } from "#core/model/backup.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
+import type { BackupManifest, PackedBackup } from "#core/model/cluster/backup.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { DatabaseSnapshot } from "#store/messages.ts";
 import { packBackup } from "#store/pack-backup.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import type { CommitQueue } from "../commit-queue.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { CommitQueue } from "../base/commit-queue.ts";
 
 export type BackupInput = {
   readonly snapshot: () => Promise<DatabaseSnapshot>;

@@ -2,13 +2,13 @@
 // a few seconds after a change, at most every two minutes, and at a graceful shutdown. A failed upload blocks nothing
 // and is retried with the next backup.
 
-import type { RecoveryView } from "#contract/system.ts";
-import { mainSiteNodes } from "#core/facts/sites.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { PackedBackup } from "#core/model/backup.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import type { RecoveryView } from "#contract/cluster/system.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { PackedBackup } from "#core/model/cluster/backup.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Change, Node } from "#core/model/records.ts";
-import { type StateBackupHeader, stateBackupName } from "#core/model/state-backup.ts";
+import { type StateBackupHeader, stateBackupName } from "#core/model/cluster/state-backup.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**

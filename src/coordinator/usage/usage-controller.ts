@@ -1,10 +1,10 @@
 // Measures resource usage once a minute for the history, and on demand for API requests. API requests get their own
 // readings, so they do not affect the history. Nothing here uses the commit queue.
 
-import { toIsoTime } from "#api/view-helpers.ts";
-import type { UsageBackend } from "#api/usage-backend.ts";
-import { isEdgeNode, pollIntervalMsOf } from "#core/facts/sites.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { toIsoTime } from "#api/views/base/view-helpers.ts";
+import type { UsageBackend } from "#api/backend/usage-backend.ts";
+import { isEdgeNode, pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Node } from "#core/model/records.ts";
 import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "#core/usage/history.ts";
 import { type ErrorsByRoute, trackRouteErrors } from "#core/usage/route-errors.ts";
@@ -12,7 +12,7 @@ import type { Clock } from "#ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNodeCounters, type SamplerInput } from "./sampler.ts";
-import type { UsageView } from "#contract/usage.ts";
+import type { UsageView } from "#contract/monitoring/usage.ts";
 
 /** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;

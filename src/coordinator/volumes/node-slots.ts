@@ -2,7 +2,7 @@
 // streams while it lasts, and logs, commands and second copies need those too. Each kind of work has its own share, so
 // that backups that hang delay no restore. The stacks of confined tokens have smaller shares, and leave room for others.
 
-import { confinedPatternsOf } from "#core/facts/confined-stacks.ts";
+import { confinedPatternsOf } from "#core/facts/access/confined-stacks.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 

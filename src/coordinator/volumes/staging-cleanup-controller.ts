@@ -3,16 +3,16 @@
 // when it connects, and when an operation on it starts or ends. Volumes that cannot be deleted immediately are recorded
 // as "leftovers", so that users can see them.
 
-import { ChangeSet } from "#core/commands/change-set.ts";
+import { ChangeSet } from "#core/commands/base/change-set.ts";
 import { stagingLeftoversOnNode, recordStagingLeftovers } from "#core/commands/volumes/staging-leftovers.ts";
-import { stagingNamesWithData, ownedStagingNames } from "#core/facts/staging-volumes.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import { stagingNamesWithData, ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import type { VolumeClient } from "./volume-client.ts";
+import type { VolumeClient } from "./clients/volume-client.ts";
 
 /** Other controllers delete their own staging volumes at once, so this one need not be fast. */
 const CHECK_INTERVAL_MS = 5_000;

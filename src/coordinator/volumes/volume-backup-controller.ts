@@ -3,8 +3,8 @@
 // reason why a run cannot proceed, or the volume, node and repository to use.
 
 import { recoveryPassword } from "#auth/recovery-key.ts";
-import { volumesUsingSecret } from "#core/commands/secret-users.ts";
-import { dataNodesOf, nodesWith, pinOf } from "#core/facts/copies.ts";
+import { volumesUsingSecret } from "#core/facts/access/secret-users.ts";
+import { dataNodesOf, nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
 import { isLossReported, isListingDue, type ListingAttempt } from "#core/backups/presence.ts";
@@ -14,9 +14,9 @@ import {
   checkKeysAreNotEmpty,
   ensureDefaultPassword,
   isRandomPassword,
-} from "#core/commands/volumes/backup-secrets.ts";
-import type { CommandContext } from "#core/commands/command.ts";
-import { hasConfinedWriter } from "#core/facts/confined-stacks.ts";
+} from "#core/commands/backups/backup-secrets.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { hasConfinedWriter } from "#core/facts/access/confined-stacks.ts";
 import {
   outdatedNodeOf,
   readableRepositoryCandidates,
@@ -26,7 +26,7 @@ import {
   nextDueMs,
   backupReadiness,
   startDueBackups,
-} from "#core/commands/volumes/due-backups.ts";
+} from "#core/commands/backups/due-backups.ts";
 import { beginBackup, heldUntilMs, planBackup, repositoryCreation, settleBackup } from "#core/backups/plan-backup.ts";
 import {
   isRepositoryCheckDue,
@@ -34,7 +34,7 @@ import {
   recordListing,
   recordRepositoryCheck,
   repositoryCheckKey,
-} from "#core/commands/volumes/repository-checks.ts";
+} from "#core/commands/backups/repository-checks.ts";
 import {
   isRepositoryMissing,
   failurePeriodOf,
@@ -43,11 +43,11 @@ import {
   ownsRepository,
 } from "#core/backups/volume-backups.ts";
 import { sftpNodeOf } from "#core/backups/repository-nodes.ts";
-import { nodesAroundTasks, nodeName } from "#core/facts/nodes.ts";
-import { DavitError, type ErrorCode, reasonOf } from "#core/model/errors.ts";
-import type { NodeId, VolumeId } from "#core/model/ids.ts";
+import { nodesAroundTasks, nodeName } from "#core/facts/nodes/nodes.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
+import type { NodeId, VolumeId } from "#core/base/ids.ts";
 import type { Volume } from "#core/model/records.ts";
-import type { SecretValue } from "#core/model/secret.ts";
+import type { SecretValue } from "#core/model/access/secret.ts";
 import {
   type BackupRun,
   type BackupSource,
@@ -55,23 +55,23 @@ import {
   type Snapshot,
   type VolumeBackup,
   PASSWORD_SECRET,
-} from "#core/model/volume-backup.ts";
+} from "#core/model/volumes/volume-backup.ts";
 import { applyChanges, copyState, type State, volumeByName } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
-import type { BackupTarget } from "./repository-client.ts";
-import type { ResticClient } from "./restic-client.ts";
+import type { BackupTarget } from "./clients/repository-client.ts";
+import type { ResticClient } from "./clients/restic-client.ts";
 import {
   claimRepository,
   recordRestoreStaged,
   recordBackup,
   recordRunFailure,
   recordWaitReason,
-} from "#core/commands/volumes/backup-results.ts";
+} from "#core/commands/backups/backup-results.ts";
 import { type MomentPlan, planMoment, settleMoment } from "#core/backups/moments.ts";
-import { type ReadAtOneMoment, SharedMoments } from "./shared-moments.ts";
-import { recordVerification, verifyOptionsOf } from "#core/commands/volumes/verification.ts";
+import { type ReadAtOneMoment, SharedMoments } from "./clients/shared-moments.ts";
+import { recordVerification, verifyOptionsOf } from "#core/commands/backups/verification.ts";
 
 /** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;

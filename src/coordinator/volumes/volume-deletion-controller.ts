@@ -4,19 +4,19 @@
 // can be half a minute old.
 
 import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
-import { isNodeAway } from "#core/facts/nodes.ts";
-import { createdNodesOf, dataNodesOf, nodesWith } from "#core/facts/copies.ts";
-import { changeSinceRequest, type FilesSince } from "#core/facts/waiting-deletions.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { PendingDataDeletion } from "#core/model/host-leftovers.ts";
+import { isNodeAway } from "#core/facts/nodes/nodes.ts";
+import { createdNodesOf, dataNodesOf, nodesWith } from "#core/facts/volumes/copies.ts";
+import { changeSinceRequest, type FilesSince } from "#core/facts/volumes/waiting-deletions.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
 import type { Node } from "#core/model/records.ts";
 import type { StoredVolume } from "#core/protocol/volume-store-calls.ts";
 import { type Inventory, withoutRecreatedVolumes } from "#core/volumes/inventory.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { type NodeSlots, slotsFor } from "./node-slots.ts";
-import type { VolumeStoreClient } from "./volume-store-client.ts";
+import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
 import {
   cancelDeletionOfLastCopy,
   deletionBlocker,

@@ -4,10 +4,10 @@
 // also writes each copy's new role, such as "primary", to its history. Tasks have to wait for this controller only if
 // the coordinator was restored from a backup.
 
-import { clusterOf } from "#core/facts/nodes.ts";
-import { pollIntervalMsOf } from "#core/facts/sites.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { IdSource, NodeId } from "#core/model/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { pollIntervalMsOf } from "#core/facts/nodes/sites.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { IdSource, NodeId } from "#core/base/ids.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { AssignRoleRequest } from "#core/protocol/volume-store-calls.ts";
@@ -21,7 +21,7 @@ import { pendingRoleAssignments } from "#core/volumes/pending-roles.ts";
 import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import type { VolumeStoreClient } from "./volume-store-client.ts";
+import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
 
 /** How often the controller checks whether a node must be queried, for example because it has just connected. */
 const CHECK_INTERVAL_MS = 1_000;

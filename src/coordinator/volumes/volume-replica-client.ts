@@ -2,14 +2,14 @@
 // sync writes to a temporary staging volume, which then replaces the replica. If either agent is too old for these
 // operations, the shell scripts in legacy/ are used instead.
 
-import type { VolumeId } from "#core/model/ids.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { PausedContainers } from "#core/protocol/volume-transfer-calls.ts";
-import { type CopyJob, runPass, verifyCopy } from "./copy-passes.ts";
+import { type CopyJob, runPass, verifyCopy } from "./clients/copy-passes.ts";
 import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
-import type { VolumeReplicaClient } from "./replica-calls.ts";
-import type { VolumeClientInput } from "./volume-client.ts";
+import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
+import type { VolumeClientInput } from "./clients/volume-client.ts";
 import { MAX_PAUSE_MS } from "#core/protocol/moment-calls.ts";
 
 export function createVolumeReplicaClient(input: VolumeClientInput): VolumeReplicaClient {

@@ -15,22 +15,22 @@ import {
   nextReplicaAction,
   type ReplicaAction,
 } from "#core/commands/volumes/volume-replicas.ts";
-import { ownedStagingNames } from "#core/facts/staging-volumes.ts";
-import { isAbandonedFirstCopy } from "#core/facts/volume-replicas.ts";
-import type { DataHistory } from "#core/model/data-history.ts";
-import { isNoSpaceError, reasonOf } from "#core/model/errors.ts";
+import { ownedStagingNames } from "#core/facts/volumes/staging-volumes.ts";
+import { isAbandonedFirstCopy } from "#core/facts/volumes/volume-replicas.ts";
+import type { DataHistory } from "#core/model/volumes/data-history.ts";
+import { isNoSpaceError, reasonOf } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
 import type { Node, Volume } from "#core/model/records.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
-import type { VolumeReplica } from "#core/model/volume-replica.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
+import type { VolumeReplica } from "#core/model/volumes/volume-replica.ts";
 import type { State, World } from "#core/model/world.ts";
 import { earlierReplicaTimeMs, lostReplicaVolumes } from "#core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
-import type { VolumeReplicaClient } from "./replica-calls.ts";
-import type { VolumeStoreClient } from "./volume-store-client.ts";
-import { nodesWith, pinOf } from "#core/facts/copies.ts";
+import type { VolumeReplicaClient } from "./clients/replica-calls.ts";
+import type { VolumeStoreClient } from "./clients/volume-store-client.ts";
+import { nodesWith, pinOf } from "#core/facts/volumes/copies.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /**

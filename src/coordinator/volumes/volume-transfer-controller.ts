@@ -16,21 +16,21 @@ import {
   type TransferAction,
 } from "#core/commands/volumes/transfer-stages.ts";
 import { forgetUnfinishedMove } from "#core/commands/volumes/unfinished-moves.ts";
-import { ownedStagingNames, unfinishedMovesOf } from "#core/facts/staging-volumes.ts";
-import { transferOf } from "#core/facts/volume-transfers.ts";
-import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/model/errors.ts";
-import type { VolumeId } from "#core/model/ids.ts";
+import { ownedStagingNames, unfinishedMovesOf } from "#core/facts/volumes/staging-volumes.ts";
+import { transferOf } from "#core/facts/volumes/volume-transfers.ts";
+import { DavitError, isNoSpaceError, kindOf, reasonOf } from "#core/base/errors.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
-import type { UnfinishedMove, VolumeTransfer } from "#core/model/volume-transfer.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
+import type { UnfinishedMove, VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State } from "#core/model/world.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
 import { type NodeSlots, type Slot, slotsFor } from "./node-slots.ts";
-import type { VolumeClient } from "./volume-client.ts";
-import { holdersOf, isDataMissing, pinOf } from "#core/facts/copies.ts";
-import { findMissingVolumes, type VolumeStoreClient } from "./volume-store-client.ts";
+import type { VolumeClient } from "./clients/volume-client.ts";
+import { holdersOf, isDataMissing, pinOf } from "#core/facts/volumes/copies.ts";
+import { findMissingVolumes, type VolumeStoreClient } from "./clients/volume-store-client.ts";
 import { dataLeftBy, leftDataError } from "#core/volumes/left-data.ts";
 
 /**

@@ -2,11 +2,11 @@
 // is too large for one frame is split into parts. Each part is an ordinary update, so agents of all versions understand
 // it. Pure.
 
-import type { TaskId } from "../model/ids.ts";
+import type { TaskId } from "../base/ids.ts";
 import type { TaskStatus } from "../model/records.ts";
 import type { Assignments, AssignmentSection } from "../model/assignments.ts";
 import { MAX_SECTION_BYTES, ASSIGNMENTS_PART_BYTES } from "../protocol/frames.ts";
-import { jsonBytes } from "../model/sizes.ts";
+import { jsonBytes } from "../base/sizes.ts";
 import { stateRank } from "./merge-status.ts";
 
 export type SizedSection = {

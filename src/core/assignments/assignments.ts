@@ -1,22 +1,22 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
-import { ingressChoiceOf } from "../model/ingress-label.ts";
-import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-volumes.ts";
-import { confinedPatternsOf } from "../facts/confined-stacks.ts";
-import { lastingHostnameOf } from "../facts/hostnames.ts";
-import { otherCopiesOf } from "../facts/other-copies.ts";
-import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
-import { mainServiceOf, sidecarsByMainId } from "../facts/sidecars.ts";
-import { taskLeaseMs } from "../facts/tasks.ts";
-import { ownValue } from "../model/own-value.ts";
-import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
-import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
-import type { NodeId } from "../model/ids.ts";
-import { withTag } from "../model/image.ts";
-import { invariant } from "../model/invariant.ts";
-import { runKey } from "../model/job.ts";
-import { leaseMsOf } from "../facts/sites.ts";
+import { ingressChoiceOf } from "../model/nodes/ingress-label.ts";
+import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/volumes/blocked-volumes.ts";
+import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
+import { lastingHostnameOf } from "../facts/volumes/hostnames.ts";
+import { otherCopiesOf } from "../facts/volumes/other-copies.ts";
+import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import { mainServiceOf, sidecarsByMainId } from "../facts/services/sidecars.ts";
+import { taskLeaseMs } from "../facts/services/tasks.ts";
+import { ownValue } from "../base/own-value.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
+import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/functions/function.ts";
+import type { NodeId } from "../base/ids.ts";
+import { withTag } from "../model/services/image.ts";
+import { invariant } from "../base/invariant.ts";
+import { runKey } from "../model/services/job.ts";
+import { leaseMsOf } from "../facts/nodes/sites.ts";
 import type { GenericResourceIds, Node, Task } from "../model/records.ts";
 import {
   type ContainerSpec,
@@ -26,16 +26,16 @@ import {
   type RuntimeOptions,
   type ServiceSpec,
   type TaskTemplate,
-} from "../model/service-spec.ts";
+} from "../model/services/service-spec.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
-import { bindablePorts } from "../model/published-port.ts";
+import { bindablePorts } from "../model/network/published-port.ts";
 import { findCluster, type State, versionKey } from "../model/world.ts";
 import { portFieldsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
-import { copyOn, createdNodesOf, pinOf } from "../facts/copies.ts";
+import { copyOn, createdNodesOf, pinOf } from "../facts/volumes/copies.ts";
 import { sentFileFields } from "./sent-files.ts";
-import { optionalField } from "../model/optional-field.ts";
-import { chosenFailureActionOf } from "../model/update-policy.ts";
+import { optionalField } from "../base/optional-field.ts";
+import { chosenFailureActionOf } from "../model/services/update-policy.ts";
 
 /** Returns the key of a task's section. */
 export function taskSectionKey(taskId: string): string {

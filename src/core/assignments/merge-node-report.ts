@@ -2,8 +2,8 @@
 // the coordinator sets: the times at which the node was lost and recovered. Pure.
 
 import { protocolOf, supports } from "../model/features.ts";
-import type { NodeId } from "../model/ids.ts";
-import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
+import type { NodeId } from "../base/ids.ts";
+import { mapConditions, type NodeConditions } from "../model/nodes/node-conditions.ts";
 import type { NodeStatus } from "../model/records.ts";
 import type { Welcome } from "../protocol/frames.ts";
 

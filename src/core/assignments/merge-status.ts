@@ -1,7 +1,7 @@
 // Merges an agent's report into the stored status of a task. A status never moves backwards, even if reports arrive
 // twice, late or out of order. Pure.
 
-import { deepEqual } from "../model/canonical.ts";
+import { deepEqual } from "../base/canonical.ts";
 import { TASK_STATES, type TaskState, type TaskStatus } from "../model/records.ts";
 
 /** Returns a state's position in the task lifecycle. A status only moves forward. */

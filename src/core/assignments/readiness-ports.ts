@@ -1,13 +1,13 @@
 // Determines the TCP ports that an agent watches for a task, and those on which the task must listen before it receives
 // connections. Pure.
 
-import { portMappingsOf, sortedPorts } from "../facts/served-ports.ts";
+import { portMappingsOf, sortedPorts } from "../facts/services/served-ports.ts";
 import type { ReadinessPorts, TaskAssignment } from "../model/assignments.ts";
-import { FUNCTION_PORT, isServerlessFunction } from "../model/function.ts";
+import { FUNCTION_PORT, isServerlessFunction } from "../model/functions/function.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
-import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
+import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { chosenOrderOf } from "../model/update-policy.ts";
+import { chosenOrderOf } from "../model/services/update-policy.ts";
 
 /** Returns the version whose routes lead to a task: its service's current one. A change of routes replaces no task. */
 export function routedVersionOf(state: State, { serviceId, specVersion }: Task): ServiceVersion | undefined {

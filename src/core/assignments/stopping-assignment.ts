@@ -4,7 +4,7 @@
 
 import type { TaskAssignment } from "../model/assignments.ts";
 import { MAX_SECTION_BYTES } from "../protocol/frames.ts";
-import { jsonBytes } from "../model/sizes.ts";
+import { jsonBytes } from "../base/sizes.ts";
 
 /** Keeps what a container needs until it has stopped: its stop hooks, its files and secrets, and its DNS settings. */
 export function stoppingAssignment(assignment: TaskAssignment): TaskAssignment {

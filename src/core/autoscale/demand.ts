@@ -1,7 +1,7 @@
 // Calculates how many tasks a service's load needs: the total load divided by the target for one task. That division
 // does not involve the number of running tasks, so the extra tasks during an update do not make the service grow. Pure.
 
-import type { AutoscaleSpec } from "../model/service-spec.ts";
+import type { AutoscaleSpec } from "../model/services/service-spec.ts";
 import { type LoadSample, SAMPLE_INTERVAL_MS } from "./load.ts";
 
 /** The load is averaged over the long window. After a surge, the average over the short window is used too. */

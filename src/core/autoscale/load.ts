@@ -1,11 +1,11 @@
 // Measures the total load of a service between two readings of the nodes' counters. A task or node that could not be
 // measured is left out, and the sample records the reason. So a sample is never higher than the true load. Pure.
 
-import { isLost, nodesAroundTasks } from "../facts/nodes.ts";
-import { isHealthy, taskName } from "../facts/tasks.ts";
-import type { NodeId, ServiceId } from "../model/ids.ts";
+import { isLost, nodesAroundTasks } from "../facts/nodes/nodes.ts";
+import { isHealthy, taskName } from "../facts/services/tasks.ts";
+import type { NodeId, ServiceId } from "../base/ids.ts";
 import type { Node, Task } from "../model/records.ts";
-import type { AutoscaleSpec } from "../model/service-spec.ts";
+import type { AutoscaleSpec } from "../model/services/service-spec.ts";
 import type { World } from "../model/world.ts";
 import { metricsBetween } from "../usage/metrics.ts";
 import type { NodeSample } from "../usage/usage-view.ts";

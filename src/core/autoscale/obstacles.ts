@@ -3,7 +3,7 @@
 // reported as a problem. Pure.
 
 import type { ScalingObstacle } from "../model/records.ts";
-import type { AutoscaleSpec } from "../model/service-spec.ts";
+import type { AutoscaleSpec } from "../model/services/service-spec.ts";
 import type { ScalingDecision } from "./decide.ts";
 import { describeDemand } from "./demand.ts";
 import { TASKS_STARTING } from "./load.ts";

@@ -1,7 +1,7 @@
 // Puts into words whether a backup shows one moment, for lists and for the question before a restore. Pure.
 
-import type { SnapshotView, VolumeBackupView } from "#contract/backups.ts";
-import type { BackupSpec } from "../model/service-spec.ts";
+import type { SnapshotView, VolumeBackupView } from "#contract/volumes/backups.ts";
+import type { BackupSpec } from "../model/services/service-spec.ts";
 
 const LABELS = { moment: "one moment", live: "live files", before: "prepared by 'before'" } as const;
 

@@ -2,7 +2,7 @@
 // Compose file. restic cannot tell them from the volume's own, so its retention policy would let each side remove the
 // backups of the other. Pure.
 
-import type { Snapshot } from "../model/volume-backup.ts";
+import type { Snapshot } from "../model/volumes/volume-backup.ts";
 import { isSameSnapshot } from "./volume-backups.ts";
 
 /** A snapshot has the time of its start, by its node's clock. So a new one may sort before some that were seen earlier. */

@@ -2,10 +2,10 @@
 // that are newer than every hold. Backups, warnings and `davit upgrade --back` all read this list. Pure.
 
 import type { Volume } from "../model/records.ts";
-import type { VolumeBackup } from "../model/volume-backup.ts";
+import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { hasSameOriginAsLastBackup } from "./kept-backups.ts";
-import { nodesWith, pinOf } from "../facts/copies.ts";
+import { nodesWith, pinOf } from "../facts/volumes/copies.ts";
 import { backupFailureCauseOf, ownsRepository } from "./volume-backups.ts";
 
 /** Snapshots up to `untilMs` stay. A forced backup ends each hold that an earlier backup has recorded. */

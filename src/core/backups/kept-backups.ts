@@ -4,10 +4,10 @@
 // records its origin (where its data came from), and the earlier backups are kept whenever the origin differs or is
 // lost. Pure.
 
-import { deepEqual } from "../model/canonical.ts";
-import type { NodeId, VolumeId } from "../model/ids.ts";
+import { deepEqual } from "../base/canonical.ts";
+import type { NodeId, VolumeId } from "../base/ids.ts";
 import type { Change } from "../model/records.ts";
-import type { DataOrigin, KeptBackups, Snapshot, VolumeBackup } from "../model/volume-backup.ts";
+import type { DataOrigin, KeptBackups, Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { isSameSnapshot } from "./volume-backups.ts";
 

@@ -1,10 +1,10 @@
 // Decides whether a backup tries to show one moment, which volumes share that moment, and what its result says. Pure.
 
-import { dataNodesOf } from "../facts/copies.ts";
-import { mountsVolume, servicesMounting } from "../facts/volume-users.ts";
+import { dataNodesOf } from "../facts/volumes/copies.ts";
+import { mountsVolume, servicesMounting } from "../facts/volumes/volume-users.ts";
 import { nodeSupports } from "../model/features.ts";
 import type { Node, Volume } from "../model/records.ts";
-import type { BackupRun, FutilePauses } from "../model/volume-backup.ts";
+import type { BackupRun, FutilePauses } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { backupRecordOf } from "./volume-backups.ts";
 

@@ -4,10 +4,10 @@
 // may be about to restore. Pure.
 
 import { backupFailureCauseOf, ownedRepositoriesOf, ownsRepository } from "./volume-backups.ts";
-import type { VolumeId } from "../model/ids.ts";
+import type { VolumeId } from "../base/ids.ts";
 import type { Change } from "../model/records.ts";
-import type { Snapshot, VolumeBackup } from "../model/volume-backup.ts";
-import type { VolumeTransfer } from "../model/volume-transfer.ts";
+import type { Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
+import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { updateLastBackupOrigin } from "./kept-backups.ts";
 

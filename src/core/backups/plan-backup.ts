@@ -1,8 +1,8 @@
 // Makes the decisions of one backup, in three steps between the calls to nodes: `beginBackup` before the repository is
 // read, `planBackup` once it is listed, and `settleBackup` when the new snapshot exists. Pure.
 
-import { minUnchangedFilesOf } from "../model/data-history.ts";
-import type { NodeId } from "../model/ids.ts";
+import { minUnchangedFilesOf } from "../model/volumes/data-history.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type {
   BackupRun,
@@ -11,7 +11,7 @@ import type {
   Snapshot,
   SnapshotResult,
   VolumeBackup,
-} from "../model/volume-backup.ts";
+} from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { holdsOf, restoreHoldsOf, type StoredHolds } from "./holds.ts";
 import {

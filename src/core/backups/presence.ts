@@ -1,12 +1,12 @@
 // Tracks whether a volume's last backup still exists. A host can be reinstalled, a folder deleted or a bucket emptied, so
 // the repository is listed from time to time. The record of a missing backup stays, because its disk may return. Pure.
 
-import type { MissingBackupCause } from "#contract/backups.ts";
+import type { MissingBackupCause } from "#contract/volumes/backups.ts";
 import { isRepositoryMissing, isSameSnapshot } from "./volume-backups.ts";
-import { parseRepository } from "../model/backup-repository.ts";
-import type { NodeId } from "../model/ids.ts";
+import { parseRepository } from "../model/volumes/backup-repository.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Node } from "../model/records.ts";
-import type { BackupAbsence, Snapshot, VolumeBackup } from "../model/volume-backup.ts";
+import type { BackupAbsence, Snapshot, VolumeBackup } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 
 /**

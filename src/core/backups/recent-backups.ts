@@ -1,7 +1,7 @@
 // Protects recent backups by time. No size or count shows that a small database was emptied and filled again, so each
 // day's last backup stays until the next one is a week old, whatever the retention policy says. Pure.
 
-import type { Snapshot } from "../model/volume-backup.ts";
+import type { Snapshot } from "../model/volumes/volume-backup.ts";
 import { isSameSnapshot } from "./volume-backups.ts";
 
 const DAY_MS = 86_400_000;

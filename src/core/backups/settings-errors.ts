@@ -2,11 +2,11 @@
 // ls` and `davit status` report them before the first scheduled backup fails. Pure.
 
 import { sftpNodeOf } from "./repository-nodes.ts";
-import { dataNodesOf } from "../facts/copies.ts";
-import { parseRepository } from "../model/backup-repository.ts";
+import { dataNodesOf } from "../facts/volumes/copies.ts";
+import { parseRepository } from "../model/volumes/backup-repository.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { uncopyableReason } from "../facts/volume-transfers.ts";
+import { uncopyableReason } from "../facts/volumes/volume-transfers.ts";
 
 /** Folders that are in memory on every Linux host. Removable disks are mounted below /run/media. */
 const VOLATILE_PATH_PATTERN = /^\/(run(?!\/(media|mount)\/)|var\/run|dev|proc|sys)(\/|$)/;

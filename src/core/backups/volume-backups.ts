@@ -1,8 +1,8 @@
 // Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
 // damaged, and which failures still need attention. Pure.
 
-import type { VolumeBackupView } from "#contract/backups.ts";
-import type { VolumeId } from "../model/ids.ts";
+import type { VolumeBackupView } from "#contract/volumes/backups.ts";
+import type { VolumeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type {
@@ -12,8 +12,8 @@ import type {
   Snapshot,
   TimeSpan,
   VolumeBackup,
-} from "../model/volume-backup.ts";
-import { legacyBackupFailureCause } from "../facts/legacy-texts.ts";
+} from "../model/volumes/volume-backup.ts";
+import { legacyBackupFailureCause } from "../facts/services/legacy-texts.ts";
 
 /** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
 const CLOCK_TOLERANCE_MS = 60_000;

@@ -2,9 +2,9 @@
 // name alone cannot be refused, or a token could block `postgres:17` for all others by pushing an image of that name.
 // So the name is allowed if the service is pinned to a digest, which Docker Hub has confirmed or the user knows. Pure.
 
-import { grantOf } from "../model/grants.ts";
-import { splitDigest } from "../model/image.ts";
-import { registryOf } from "../model/registry-key.ts";
+import { grantOf } from "../model/access/grants.ts";
+import { splitDigest } from "../model/services/image.ts";
+import { registryOf } from "../model/access/registry-key.ts";
 import type { State } from "../model/world.ts";
 import { currentVersions, findMissingGrants, type Violation } from "../grants/missing-grants.ts";
 import { hubNameOf } from "../grants/image-scope.ts";

@@ -1,9 +1,9 @@
 // Says for each field of the cluster's record what a confined token sees of it, and whether its commands may change it.
 // A field without a row does not compile. Pure.
 
-import { deepEqual } from "../model/canonical.ts";
+import { deepEqual } from "../base/canonical.ts";
 import type { Cluster } from "../model/records.ts";
-import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
+import { matchesStack, patternsOverlap } from "../model/services/stack-name.ts";
 import type { TextFilter } from "./hidden-texts.ts";
 
 type Verdict<Value> = {

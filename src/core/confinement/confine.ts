@@ -4,18 +4,18 @@
 // contains a stack specification is also checked beforehand. Otherwise another error message could reveal something
 // that the stack has no grant for. Pure.
 
-import type { Command, CommandContext } from "../commands/command.ts";
-import { clusterOf } from "../facts/nodes.ts";
-import { mountedTogether } from "../facts/volume-users.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { dataNodesOf } from "../facts/copies.ts";
-import { deepEqual } from "../model/canonical.ts";
+import type { Command, CommandContext } from "../commands/base/command.ts";
+import { clusterOf } from "../facts/nodes/nodes.ts";
+import { mountedTogether } from "../facts/volumes/volume-users.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { dataNodesOf } from "../facts/volumes/copies.ts";
+import { deepEqual } from "../base/canonical.ts";
 import { stateAfter } from "../model/draft-state.ts";
-import { DavitError } from "../model/errors.ts";
-import { countsInOldTasks, isValidGrant, renderGrants } from "../model/grants.ts";
-import type { NodeId } from "../model/ids.ts";
+import { DavitError } from "../base/errors.ts";
+import { countsInOldTasks, isValidGrant, renderGrants } from "../model/access/grants.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { builtImageViolations } from "./built-images.ts";
 import {

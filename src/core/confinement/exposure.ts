@@ -2,9 +2,9 @@
 // together with something outside its stack that it reaches without a grant. Pure.
 
 import type { ValidationError } from "../commands/checks/validation-error.ts";
-import type { SuppliedSpecs } from "../commands/command.ts";
+import type { SuppliedSpecs } from "../commands/base/command.ts";
 import type { NamedKind } from "../grants/owners.ts";
-import { grantOf, renderGrants } from "../model/grants.ts";
+import { grantOf, renderGrants } from "../model/access/grants.ts";
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { TokenContent } from "./token-content.ts";

@@ -2,12 +2,12 @@
 // `shop_a_data` for the stack `shop`. The coordinator's backups still have those objects. If the confined stack reused
 // such a name, a restore would make it share the object with the former owner. Pure.
 
-import type { Command } from "../commands/command.ts";
-import { confinedPatternsOf } from "../facts/confined-stacks.ts";
-import { clusterAfter } from "../facts/nodes.ts";
-import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
+import type { Command } from "../commands/base/command.ts";
+import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
+import { clusterAfter } from "../facts/nodes/nodes.ts";
+import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import type { Change, FormerName } from "../model/records.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
 import type { State } from "../model/world.ts";
 
 /** Far more than a cluster removes between two backups of its coordinator. */

@@ -1,15 +1,15 @@
 // Tells an admin what a change of grants means, where the command does not show it. Admins often paste the command from a
 // token's refusal, which cannot say whose object it names. Pure.
 
-import { describeCoveringGrant, type GrantChange } from "../commands/grants.ts";
-import { mountsVolume } from "../facts/volume-users.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { grantOf, isGranted } from "../model/grants.ts";
-import { coversHost } from "../model/ingress.ts";
+import { describeCoveringGrant, type GrantChange } from "../commands/access/grants.ts";
+import { mountsVolume } from "../facts/volumes/volume-users.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { grantOf, isGranted } from "../model/access/grants.ts";
+import { coversHost } from "../model/network/ingress.ts";
 import type { Volume } from "../model/records.ts";
-import type { ServiceSpec } from "../model/service-spec.ts";
-import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
-import { PASSWORD_SECRET } from "../model/volume-backup.ts";
+import type { ServiceSpec } from "../model/services/service-spec.ts";
+import { matchesStack, patternsOverlap } from "../model/services/stack-name.ts";
+import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
 import type { State } from "../model/world.ts";
 import { grantedNameOf } from "../grants/container-rules.ts";
 

@@ -3,9 +3,9 @@
 // restarted. A confined token's own commands have passed the stricter check of confine.ts before. Pure.
 
 import { throwIfInvalid } from "../commands/checks/validation-error.ts";
-import type { Command } from "../commands/command.ts";
-import { checkLimits } from "../commands/limits.ts";
-import { confinedStacks } from "../facts/confined-stacks.ts";
+import type { Command } from "../commands/base/command.ts";
+import { checkLimits } from "../commands/access/limits.ts";
+import { confinedStacks } from "../facts/access/confined-stacks.ts";
 import { stateAfter } from "../model/draft-state.ts";
 import { disputedNames } from "./disputed-names.ts";
 import { type Commit, type Exposure, refusalOf } from "./exposure.ts";

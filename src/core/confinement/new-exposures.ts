@@ -1,14 +1,14 @@
 // Finds the exposures that a commit would add: a token's content gets a setting or a secret's value without a grant, or
 // a confined stack starts to share an object. guard.ts refuses them. Pure.
 
-import { mayBeTokenVersion } from "../facts/confined-stacks.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
+import { mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { declaredVolumeName } from "../facts/volumes/per-replica-volumes.ts";
 import { type NamedKind, isOthers } from "../grants/owners.ts";
-import { grantOf, isGranted } from "../model/grants.ts";
+import { grantOf, isGranted } from "../model/access/grants.ts";
 import type { Change, ServiceVersion, Volume, Service } from "../model/records.ts";
-import { secretUses } from "../model/secret.ts";
-import type { ServiceSpec } from "../model/service-spec.ts";
+import { secretUses } from "../model/access/secret.ts";
+import type { ServiceSpec } from "../model/services/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { versionsInUse, grantsFor, versionViolations } from "../grants/missing-grants.ts";
 import { serviceRule, volumeRule } from "../grants/spec-rules.ts";

@@ -1,8 +1,8 @@
 // Keeps confined tokens away from the data of volumes while a restored coordinator waits for its nodes. Another stack
 // may have reused a volume's name since the backup, and davit can tell only when all nodes have answered. Pure.
 
-import { DavitError } from "../model/errors.ts";
-import type { NodeId } from "../model/ids.ts";
+import { DavitError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Change } from "../model/records.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";

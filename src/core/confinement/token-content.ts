@@ -1,17 +1,17 @@
 // Records what a confined token has written: images, service versions and the backup commands of volumes. Finds that
 // content in a service, and the settings through which it would reach outside its stack. Pure.
 
-import type { SuppliedSpecs } from "../commands/command.ts";
+import type { SuppliedSpecs } from "../commands/base/command.ts";
 import { backupHooksOf } from "../commands/volumes/volume-settings.ts";
-import { hasConfinedWriter, mayBeTokenVersion } from "../facts/confined-stacks.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { declaredVolumeName, templateMounts } from "../facts/per-replica-volumes.ts";
-import { mainServiceOf } from "../facts/sidecars.ts";
-import { deepEqual } from "../model/canonical.ts";
-import { reachesOutside } from "../model/grants.ts";
-import { isClusterImage, shortReference } from "../model/image.ts";
+import { hasConfinedWriter, mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { declaredVolumeName, templateMounts } from "../facts/volumes/per-replica-volumes.ts";
+import { mainServiceOf } from "../facts/services/sidecars.ts";
+import { deepEqual } from "../base/canonical.ts";
+import { reachesOutside } from "../model/access/grants.ts";
+import { isClusterImage, shortReference } from "../model/services/image.ts";
 import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
-import type { VolumeSpec } from "../model/service-spec.ts";
+import type { VolumeSpec } from "../model/services/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { grantsFor, versionViolations, type Violation, volumeViolations } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";

@@ -1,15 +1,15 @@
 // Builds the part of the state that a confined token may see: the records of the token's stacks, and the nodes without
 // their addresses. Views that are built from this reduced state cannot show anything else. Pure.
 
-import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { retainedSecretsOf } from "../facts/retained-secrets.ts";
-import type { Certificate } from "../model/certificate.ts";
-import { isGranted } from "../model/grants.ts";
-import { certificateName } from "../model/ingress.ts";
+import { repositoryCheckKey } from "../commands/backups/repository-checks.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { retainedSecretsOf } from "../facts/access/retained-secrets.ts";
+import type { Certificate } from "../model/network/certificate.ts";
+import { isGranted } from "../model/access/grants.ts";
+import { certificateName } from "../model/network/ingress.ts";
 import type { Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
-import { matchesStack } from "../model/stack-name.ts";
-import type { VolumeBackup } from "../model/volume-backup.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
+import type { VolumeBackup } from "../model/volumes/volume-backup.ts";
 import { emptyState, type MutableState, RECORD_KINDS, type State } from "../model/world.ts";
 import { visibleCluster } from "./cluster-fields.ts";
 import { type TextFilter, textFilter } from "./hidden-texts.ts";

@@ -1,7 +1,7 @@
 // Divides what is deployed, such as ports or routes, into a stack's own and everybody else's. A stack may keep what it
 // has already deployed, so that a later change by somebody else cannot block it. Pure.
 
-import type { ServiceSpec } from "../model/service-spec.ts";
+import type { ServiceSpec } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 export type ByOwner<Item> = { readonly own: readonly Item[]; readonly others: readonly Item[] };

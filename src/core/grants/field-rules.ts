@@ -2,7 +2,7 @@
 // rule: "allowed", or a function that returns the grants (permissions from an admin) that the field's value requires. A
 // table that lacks a field does not compile. At run time, a field that is not in the table is refused. Pure.
 
-import { type GrantKind, grantOf } from "../model/grants.ts";
+import { type GrantKind, grantOf } from "../model/access/grants.ts";
 import type { StackScope } from "./stack-scope.ts";
 
 /** The grant that a setting requires, because a confined token cannot use that setting by default. */

@@ -1,7 +1,7 @@
 // Decides which pushed images are a stack's own, and which image names could give it an image that is not. Pure.
 
-import { missingImages } from "../facts/missing-items.ts";
-import { normalizeImageName, splitDigest } from "../model/image.ts";
+import { missingImages } from "../facts/cluster/missing-items.ts";
+import { normalizeImageName, splitDigest } from "../model/services/image.ts";
 import type { State } from "../model/world.ts";
 import { deployedByOwner } from "./deployed-by-owner.ts";
 

@@ -2,17 +2,17 @@
 // something outside the stack, such as a host port. The stack is checked as a whole, because its services share
 // volumes, secrets and networks: whoever can change one service can affect the others. Pure.
 
-import { confinedPatternsOf, mayBeTokenVersion } from "../facts/confined-stacks.ts";
-import { templateMounts } from "../facts/per-replica-volumes.ts";
-import { runsBothVersions } from "../facts/rollouts.ts";
-import { hasTerminated } from "../facts/tasks.ts";
+import { confinedPatternsOf, mayBeTokenVersion } from "../facts/access/confined-stacks.ts";
+import { templateMounts } from "../facts/volumes/per-replica-volumes.ts";
+import { runsBothVersions } from "../facts/services/rollouts.ts";
+import { hasTerminated } from "../facts/services/tasks.ts";
 import { backupRecordOf, repositoryOf, ownsRepository } from "../backups/volume-backups.ts";
-import { countsInOldTasks, grantOf, isGranted } from "../model/grants.ts";
-import { VOLUME_NAME } from "../model/mounts.ts";
+import { countsInOldTasks, grantOf, isGranted } from "../model/access/grants.ts";
+import { VOLUME_NAME } from "../model/services/mounts.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
-import type { SecretSettings } from "../model/secret.ts";
-import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import type { SecretSettings } from "../model/access/secret.ts";
+import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/services/service-spec.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { labelRule } from "./container-rules.ts";
 import { declaredNameRule, networkRule, repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";

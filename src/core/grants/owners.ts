@@ -1,7 +1,7 @@
 // Finds who has a name, as one stack sees it. Specifications refer to objects by name, and a name outlives its object:
 // in data on a node, in tasks that a restore knows nothing of, and in the coordinator's backups. Pure.
 
-import { namedConfigsOf } from "../model/named-config.ts";
+import { namedConfigsOf } from "../model/services/named-config.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { reservedForOthers } from "./reserved-after-restore.ts";
 

@@ -1,7 +1,7 @@
 // Decides whether a port or a range that a stack publishes would take a port from another stack. A port that the stack
 // can already get does not count. Pure.
 
-import type { PortSpec } from "../model/service-spec.ts";
+import type { PortSpec } from "../model/services/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { deployedByOwner } from "./deployed-by-owner.ts";
 import type { Reserved } from "./reserved-after-restore.ts";

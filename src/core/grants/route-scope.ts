@@ -1,7 +1,7 @@
 // Decides whether a stack's route could get requests that are meant for another stack or for the dashboard. Pure.
 
-import { dashboardOf } from "../model/dashboard.ts";
-import { coversHost, type IngressSpec } from "../model/ingress.ts";
+import { dashboardOf } from "../facts/access/dashboard.ts";
+import { coversHost, type IngressSpec } from "../model/network/ingress.ts";
 import type { State } from "../model/world.ts";
 import { type ByOwner, deployedByOwner } from "./deployed-by-owner.ts";
 import type { Reserved } from "./reserved-after-restore.ts";

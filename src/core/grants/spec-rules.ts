@@ -2,12 +2,12 @@
 // says whether the setting is allowed, is refused, or needs a grant (a permission from an admin). The rules for
 // container settings are in container-rules.ts. Pure.
 
-import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
-import { hasDriverSettings } from "../facts/removed-volumes.ts";
-import { parseRepository, S3_KEY_VARIABLES } from "../model/backup-repository.ts";
-import { grantOf, isGranted } from "../model/grants.ts";
-import { CRYPT_HASH, hostNameError, type IngressSpec } from "../model/ingress.ts";
-import { VOLUME_NAME } from "../model/mounts.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
+import { hasDriverSettings } from "../facts/volumes/removed-volumes.ts";
+import { parseRepository, S3_KEY_VARIABLES } from "../model/volumes/backup-repository.ts";
+import { grantOf, isGranted } from "../model/access/grants.ts";
+import { CRYPT_HASH, hostNameError, type IngressSpec } from "../model/network/ingress.ts";
+import { VOLUME_NAME } from "../model/services/mounts.ts";
 import type { Network, Volume } from "../model/records.ts";
 import type {
   Affinity,
@@ -22,9 +22,9 @@ import type {
   ServiceSpec,
   TaskTemplate,
   VolumeSpec,
-} from "../model/service-spec.ts";
-import type { UpdatePolicy } from "../model/update-policy.ts";
-import { PASSWORD_SECRET } from "../model/volume-backup.ts";
+} from "../model/services/service-spec.ts";
+import type { UpdatePolicy } from "../model/services/update-policy.ts";
+import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
 import { containerRule, labelRule, own, reservedDnsNameRule } from "./container-rules.ts";
 import type { NamedKind } from "./owners.ts";
 import type { StackScope } from "./stack-scope.ts";

@@ -3,11 +3,11 @@
 // name. A volume, network or secret without that prefix is never the stack's own. A confined token may use only a
 // stack's own objects, unless an admin has given the stack a grant (a permission) for another object. Pure.
 
-import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
-import { namedConfigsOf } from "../model/named-config.ts";
-import { withoutOneOffSuffix } from "../model/one-off-name.ts";
-import { matchesStack } from "../model/stack-name.ts";
-import { PASSWORD_SECRET } from "../model/volume-backup.ts";
+import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
+import { namedConfigsOf } from "../model/services/named-config.ts";
+import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
+import { PASSWORD_SECRET } from "../model/volumes/volume-backup.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { ImageScope } from "./image-scope.ts";
 import { isOthers, type OwnedKind, type Owner, ownerTable } from "./owners.ts";

@@ -1,10 +1,10 @@
 // Decides which certificates the cluster needs, and which to obtain, renew or delete now. The host names come from the
 // ingress routes. Certificates supplied by users (source "own") are never changed. Pure.
 
-import { allRoutes } from "../facts/ingress.ts";
-import { type Certificate } from "../model/certificate.ts";
-import { compareText } from "../model/compare.ts";
-import { isPublicName } from "../model/ingress.ts";
+import { allRoutes } from "../facts/network/ingress.ts";
+import { type Certificate } from "../model/network/certificate.ts";
+import { compareText } from "../base/compare.ts";
+import { isPublicName } from "../model/network/ingress.ts";
 import type { State } from "../model/world.ts";
 
 export type RequiredCertificate = { readonly name: string; readonly source: "acme" | "internal" };

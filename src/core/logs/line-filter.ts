@@ -1,7 +1,7 @@
 // Defines the time format of log lines and the pattern of `--grep`, so that nodes and the coordinator filter alike.
 // Pure.
 
-import { DavitError, reasonOf } from "../model/errors.ts";
+import { DavitError, reasonOf } from "../base/errors.ts";
 import type { LineFilter } from "../protocol/log-calls.ts";
 
 /** The length of a time such as 2026-01-31T12:00:00.000000000Z. */

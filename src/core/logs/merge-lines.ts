@@ -2,7 +2,7 @@
 // in batches, because awaiting each line would take longer than searching it. A node merges the logs of its containers
 // with this code, and the coordinator merges the responses of the nodes. Pure.
 
-import { compareText } from "../model/compare.ts";
+import { compareText } from "../base/compare.ts";
 import type { AttemptLog, LineLimits } from "../protocol/log-calls.ts";
 import { toLogTime } from "./line-filter.ts";
 

@@ -1,6 +1,6 @@
 // Evaluates a node's measurements of its mesh connection to another node, and gives a hint for each problem. Pure.
 
-import { withoutBrackets } from "../model/ip-address.ts";
+import { withoutBrackets } from "../base/ip-address.ts";
 import { WIREGUARD_OVERHEAD_BYTES } from "./paths.ts";
 
 /** One agent's measurements of its connection to one peer. */

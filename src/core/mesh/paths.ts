@@ -3,7 +3,7 @@
 // reach. Both directions of a pair must take the same way, because WireGuard accepts an address only from the peer to
 // which it sends that address's packets. Pure.
 
-import type { MeshNode, MeshRoutes } from "../model/routes.ts";
+import type { MeshNode, MeshRoutes } from "../model/network/routes.ts";
 
 /** The largest packet between sites. Mobile links drop larger ones without telling the sender. */
 export const MTU_BETWEEN_SITES = 1_280;

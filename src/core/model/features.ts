@@ -1,7 +1,7 @@
 // Lists what each protocol version added, and tells whether an agent, a coordinator or a binary has a feature. This is
 // the only file that compares protocol versions to find that out. Pure.
 
-import type { NodeId } from "./ids.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { State } from "./world.ts";
 
 /** The first PROTOCOL_VERSION with each feature. The releases 0.1.0 to 0.4.0 have the versions 1, 4, 8 and 9. */

@@ -2,8 +2,8 @@
 // never stored. Committed changes are applied only through `applyChange`, to the mutable state that the commit queue
 // owns. Pure.
 
-import type { NodeId } from "./ids.ts";
-import { assertNever } from "./invariant.ts";
+import type { NodeId } from "../base/ids.ts";
+import { assertNever } from "../base/invariant.ts";
 import type { Change, Cluster, RecordKind, RecordKinds, Volume } from "./records.ts";
 
 /** All records by kind, then by id. */

@@ -1,8 +1,8 @@
 // Checks and parses the address of a notification channel. Every address is one URL, which contains all that the
 // channel needs. The address is a secret, so no error quotes any part of it. Pure.
 
-import type { NotificationChannelKind } from "#contract/constants.ts";
-import { DavitError } from "../model/errors.ts";
+import type { NotificationChannelKind } from "#contract/base/constants.ts";
+import { DavitError } from "../base/errors.ts";
 
 const EXAMPLE_BY_KIND: Readonly<Record<NotificationChannelKind, string>> = {
   webhook: "https://example.org/hook",

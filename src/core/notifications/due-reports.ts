@@ -3,7 +3,7 @@
 // problem, and a problem that comes and goes (is flapping) is reported at most three times an hour. The rules read only
 // typed fields, never message texts. Pure.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { HOUR_MS, MINUTE_MS, durationWithoutNodeFailureMs, type TrackedProblem } from "./tracked-problems.ts";
 
 /**

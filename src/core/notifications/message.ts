@@ -1,9 +1,9 @@
 // Writes the notification message for a list of problem reports. The message is plain text and fits every channel (such
 // as Discord or a webhook), so all channels get the same text. A last line says how many reports did not fit. Pure.
 
-import type { NotificationView } from "#contract/notifications.ts";
-import type { FailureCause } from "#contract/services.ts";
-import type { ClusterProblem } from "#contract/status.ts";
+import type { NotificationView } from "#contract/monitoring/notifications.ts";
+import type { FailureCause } from "#contract/services/services.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { Report } from "./due-reports.ts";
 import type { TrackedProblem } from "./tracked-problems.ts";
 

@@ -2,8 +2,8 @@
 // decides when to retry. A channel gets its messages in order, so a "resolved" message never arrives before the report
 // of its problem. Pure.
 
-import type { NotificationChannelView, NotificationView } from "#contract/notifications.ts";
-import type { NotificationChannel } from "../model/notification-channel.ts";
+import type { NotificationChannelView, NotificationView } from "#contract/monitoring/notifications.ts";
+import type { NotificationChannel } from "../model/cluster/notification-channel.ts";
 import type { Message } from "./message.ts";
 import { HOUR_MS, MINUTE_MS } from "./tracked-problems.ts";
 

@@ -2,8 +2,8 @@
 // that become due at about the same time share one message. Also checks whether the control loop works, because "ping"
 // channels get their heartbeat only then. Pure.
 
-import type { ControllerStatus } from "#contract/controllers.ts";
-import type { NotificationChannel } from "../model/notification-channel.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { NotificationChannel } from "../model/cluster/notification-channel.ts";
 import { dueReports, markReported } from "./due-reports.ts";
 import { composeMessage, type Envelope } from "./message.ts";
 import { enqueue, expireDeliveries, type Outbox } from "./outbox.ts";

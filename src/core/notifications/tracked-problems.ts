@@ -4,7 +4,7 @@
 // All times in this folder that end in `Ms` are running time, which advances only while the coordinator runs. So
 // neither a restart nor a clock adjustment makes a short problem look long.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;

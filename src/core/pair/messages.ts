@@ -3,8 +3,8 @@
 // gets one reply with the same `seq`. A standby may be newer than its primary, so the serialized names must never
 // change. A `head` says how far a member's database has been written. The witness is the agent that breaks ties.
 
-import type { NodeId } from "../model/ids.ts";
-import type { EpochHistory } from "../model/lease.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { EpochHistory } from "../model/nodes/lease.ts";
 import type { DatabaseHead } from "./pair-record.ts";
 import type { NodeReachability } from "./witness-choice.ts";
 

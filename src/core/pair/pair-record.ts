@@ -2,7 +2,7 @@
 // data of these two members. The witness is the node that breaks ties between them. docs/internals.md explains the
 // protocol. Pure.
 
-import type { NodeId } from "../model/ids.ts";
+import type { NodeId } from "../base/ids.ts";
 
 /**
  * Permission for one member to continue without the other. The node `witness` grants it only once. If the witness is

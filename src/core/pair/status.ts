@@ -5,7 +5,7 @@
 // - neither member has claimed the witness's vote.
 // Pure.
 
-import type { NodeId } from "../model/ids.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { PairRecord } from "./pair-record.ts";
 
 /** Why a pair with an acting primary is not protected. */

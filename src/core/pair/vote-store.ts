@@ -3,7 +3,7 @@
 // witness that loses its file can block a takeover, but can never give one vote to both coordinators. The witness is an
 // agent, or the primary itself if there is no third node.
 
-import { SerialQueue } from "../model/serial-queue.ts";
+import { SerialQueue } from "../base/serial-queue.ts";
 
 export const VOTES_FILE = "votes.json";
 /** Only the newest two votes can be in use (see `PairRecord.votes`). Six votes still fit into one disk sector. */

@@ -2,7 +2,7 @@
 // (the members of the pair). The choice depends on which nodes both members can reach. A vote is replaced in two
 // writes: first the pair's record lists the old and the new vote, then only the new one. Pure.
 
-import type { NodeId } from "../model/ids.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { PairRecord } from "./pair-record.ts";
 
 /** What one member knows about the nodes' agents. */

@@ -3,20 +3,20 @@
 // exclude nodes that cannot or must not run the task. A node that is merely a worse choice gets a lower rank instead
 // (ranking.ts). Pure.
 
-import { nodeOfPin, unpinnedLine } from "../facts/host-folders.ts";
-import { volumeNames } from "../facts/per-replica-volumes.ts";
+import { nodeOfPin, unpinnedLine } from "../facts/volumes/host-folders.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { grantsOf } from "../grants/stack-scope.ts";
-import { confinedPatternsOf } from "../facts/confined-stacks.ts";
-import { engineDownCondition } from "../facts/nodes.ts";
-import { leaseMsOf } from "../facts/sites.ts";
-import { taskLeaseMs } from "../facts/tasks.ts";
-import { copyOn, dataNodesOf } from "../facts/copies.ts";
-import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
-import { volumeBlockReason } from "../facts/blocked-volumes.ts";
+import { confinedPatternsOf } from "../facts/access/confined-stacks.ts";
+import { engineDownCondition } from "../facts/nodes/nodes.ts";
+import { leaseMsOf } from "../facts/nodes/sites.ts";
+import { taskLeaseMs } from "../facts/services/tasks.ts";
+import { copyOn, dataNodesOf } from "../facts/volumes/copies.ts";
+import { hasOtherDataOn, isOnlyReplicaLeft } from "../facts/volumes/volume-replicas.ts";
+import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
 import { supports } from "../model/features.ts";
-import type { NodeId } from "../model/ids.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
 import type { World } from "../model/world.ts";
 import { findUnsupportedFeature } from "../protocol/agent-features.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
@@ -26,9 +26,9 @@ import {
   type NodeLabel,
   requiredLabel,
   supportsAnyPlatform,
-} from "../facts/constraint.ts";
+} from "../facts/nodes/constraint.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
-import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../facts/node-constraints.ts";
+import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../facts/nodes/node-constraints.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 import { hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 

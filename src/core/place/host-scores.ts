@@ -1,7 +1,7 @@
 // Ranks nodes by what a task has to do with other services on a host. Companions (see companions.ts) are drawn
 // together, and the members of a cluster of databases are kept apart. Pure.
 
-import type { Member } from "../facts/companions.ts";
+import type { Member } from "../facts/stacks/companions.ts";
 import {
   hostFoldersOf,
   isOnNetwork,
@@ -11,11 +11,11 @@ import {
   tiesOf,
   volumeNodesOf,
   writableHostFolders,
-} from "../facts/host-folders.ts";
-import { volumeNames } from "../facts/per-replica-volumes.ts";
-import type { TaskTemplate } from "../model/service-spec.ts";
+} from "../facts/volumes/host-folders.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
+import type { TaskTemplate } from "../model/services/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { findUnmetConstraint } from "../facts/node-constraints.ts";
+import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 import type { NodeUsage, Score } from "./node-usage.ts";
 import { hasTasksOf, type SchedulingContext } from "./scheduling-context.ts";
 

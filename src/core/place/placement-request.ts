@@ -1,9 +1,9 @@
 // Defines a placement request, the plain data from which a node is chosen for a task: the task's template, its slot
 // (replica number), and the nodes to use or avoid. Pure.
 
-import type { NodeId, ServiceId } from "../model/ids.ts";
+import type { NodeId, ServiceId } from "../base/ids.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
-import type { ServiceMode, TaskTemplate } from "../model/service-spec.ts";
+import type { ServiceMode, TaskTemplate } from "../model/services/service-spec.ts";
 import { type TemplateKey, templateKeyOf } from "./node-usage.ts";
 
 export type PlacementRequest = {

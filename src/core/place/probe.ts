@@ -2,8 +2,8 @@
 // global service. Such a service has no pending task that would report a placement failure. The check reserves nothing.
 // Pure.
 
-import { volumeNames } from "../facts/per-replica-volumes.ts";
-import { lockedVolumes } from "../facts/volume-transfers.ts";
+import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
+import { lockedVolumes } from "../facts/volumes/volume-transfers.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";

@@ -4,10 +4,10 @@
 // lower. So the result does not depend on the order in which tasks are placed. Pure.
 
 import type { Service, ServiceVersion } from "../model/records.ts";
-import type { PlacementStrategy } from "../model/service-spec.ts";
+import type { PlacementStrategy } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { type SchedulingContext, schedulingContext, hasTasksOf, countUnmetPreferences } from "./scheduling-context.ts";
-import { attributeOf } from "../facts/constraint.ts";
+import { attributeOf } from "../facts/nodes/constraint.ts";
 import { isEligibleIfEmpty } from "./filters.ts";
 import { companionScores, networkFolderScores, peerScores } from "./host-scores.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";

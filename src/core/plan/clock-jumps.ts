@@ -2,10 +2,10 @@
 // commit that records the jump, so that delays and deadlines continue where they were. Pure.
 
 import type { Change, Cluster, NodeStatus, Task } from "../model/records.ts";
-import type { JobRun } from "../model/job.ts";
-import { mapConditions } from "../model/node-conditions.ts";
-import type { Rollout } from "../model/rollout.ts";
-import type { VolumeReplica } from "../model/volume-replica.ts";
+import type { JobRun } from "../model/services/job.ts";
+import { mapConditions } from "../model/nodes/node-conditions.ts";
+import type { Rollout } from "../model/services/rollout.ts";
+import type { VolumeReplica } from "../model/volumes/volume-replica.ts";
 import { findCluster, type State } from "../model/world.ts";
 
 /**

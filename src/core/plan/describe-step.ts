@@ -1,12 +1,12 @@
 // Describes the steps of a plan to users, as log messages and events. Pure.
 
-import { taskName } from "../facts/tasks.ts";
-import type { NodeId, TaskId } from "../model/ids.ts";
-import { assertNever } from "../model/invariant.ts";
+import { taskName } from "../facts/services/tasks.ts";
+import type { NodeId, TaskId } from "../base/ids.ts";
+import { assertNever } from "../base/invariant.ts";
 import type { EventDraft } from "../model/records.ts";
-import type { Rollout } from "../model/rollout.ts";
+import type { Rollout } from "../model/services/rollout.ts";
 import type { State } from "../model/world.ts";
-import type { Step } from "./step.ts";
+import type { Step } from "./tasks/step.ts";
 
 /**
  * Describes a step and its reason in one sentence. A prepared task has a container that is created but not started yet.

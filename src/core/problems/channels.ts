@@ -1,7 +1,7 @@
 // Reports a notification channel that keeps failing as a problem. Pure.
 
-import type { NotificationChannelView } from "#contract/notifications.ts";
-import type { ClusterProblem } from "#contract/status.ts";
+import type { NotificationChannelView } from "#contract/monitoring/notifications.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 export function channelProblems({ name, state, error = "" }: NotificationChannelView): readonly ClusterProblem[] {

@@ -1,7 +1,7 @@
 // Reports a controller that keeps failing as a problem. Pure.
 
-import type { ControllerStatus } from "#contract/controllers.ts";
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 /**

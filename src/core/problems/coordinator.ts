@@ -1,11 +1,11 @@
 // Finds the problems of the coordinator's own storage: a disk that is nearly full or has no room for images, and a
 // store that cannot be written. Pure.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { type DiskSpace, lowDiskReason } from "./disks.ts";
 import { createProblem, subjectOf } from "./problem.ts";
-import { bytesFreedBy, spareImages } from "../commands/image-space.ts";
-import { UPLOAD_RESERVE_BYTES } from "../model/image.ts";
+import { bytesFreedBy, spareImages } from "../commands/images/image-space.ts";
+import { UPLOAD_RESERVE_BYTES } from "../model/services/image.ts";
 import type { State } from "../model/world.ts";
 
 export type StorageStatus = {

@@ -1,19 +1,19 @@
 // Finds the problems of the cluster for `davit status` and the dashboard. The input is the views (JSON objects) that
 // the API returns, so that a problem never contradicts those views. Pure.
 
-import type { ControllerStatus } from "#contract/controllers.ts";
-import type { StackGrantsView } from "#contract/grants.ts";
-import type { JobView } from "#contract/jobs.ts";
-import type { NodeView } from "#contract/nodes.ts";
-import type { NotificationChannelView } from "#contract/notifications.ts";
-import type { ServiceView } from "#contract/services.ts";
-import type { StandbyView } from "#contract/standby.ts";
-import type { ClusterProblem } from "#contract/status.ts";
-import type { TaskView } from "#contract/tasks.ts";
-import type { VolumeDeletionView, VolumeView } from "#contract/volumes.ts";
-import type { JobRun } from "../model/job.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { StackGrantsView } from "#contract/access/grants.ts";
+import type { JobView } from "#contract/services/jobs.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { NotificationChannelView } from "#contract/monitoring/notifications.ts";
+import type { ServiceView } from "#contract/services/services.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import type { VolumeDeletionView, VolumeView } from "#contract/volumes/volumes.ts";
+import type { JobRun } from "../model/services/job.ts";
 import type { Cluster, UserToken } from "../model/records.ts";
-import type { RegistryLogin } from "../model/registry-login.ts";
+import type { RegistryLogin } from "../model/access/registry-login.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { channelProblems } from "./channels.ts";
 import { controllerProblems } from "./controllers.ts";

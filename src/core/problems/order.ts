@@ -1,6 +1,6 @@
 // Defines the sort order of problems, which the coordinator and the dashboard share. Pure.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 
 const SUBJECT_RANKS = {
   coordinator: -1,

@@ -1,8 +1,8 @@
 // Finds the services that run, but in the wrong places: not tied to their data, apart from what they need on their
 // host, or with all replicas on one node. Pure.
 
-import type { ClusterProblem } from "#contract/status.ts";
-import { brokenLinksOf, type HostLink, type Member, membersOf } from "../facts/companions.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { brokenLinksOf, type HostLink, type Member, membersOf } from "../facts/stacks/companions.ts";
 import {
   folderNodeNamesOf,
   hostFoldersOf,
@@ -10,13 +10,13 @@ import {
   slotsOf,
   unpinnedLine,
   volumeNodesOf,
-} from "../facts/host-folders.ts";
+} from "../facts/volumes/host-folders.ts";
 import type { Service } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { findUnmetConstraint } from "../facts/node-constraints.ts";
+import { findUnmetConstraint } from "../facts/nodes/node-constraints.ts";
 import { singleNodeServices } from "../place/rebalance.ts";
 import { createProblem, subjectOf } from "./problem.ts";
-import { ingressLineOf } from "../facts/traefik-routes.ts";
+import { ingressLineOf } from "../facts/network/traefik-routes.ts";
 
 export function placementProblems(world: World, nowMs: number): readonly ClusterProblem[] {
   if (world.state.node.size < 2) return [];

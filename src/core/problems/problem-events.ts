@@ -1,7 +1,7 @@
 // Turns the start and end of problems into events, so that users can read about a problem after it has ended.
 // The `subject` of such an event has the problem's ID, and the name of the affected object, such as a service. Pure.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import type { EventDraft } from "../model/records.ts";
 
 /** The event `problem.started` of each problem that has not ended, by the problem's ID. */

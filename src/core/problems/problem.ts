@@ -1,7 +1,7 @@
 // Builds a problem (an entry that `davit status` lists) from its subject and its details. The ID stays the same while
 // the problem lasts.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 
 export type Subject = ClusterProblem["subject"];
 

@@ -1,8 +1,8 @@
 // Reports a service whose tasks count as healthy, but answer nearly all requests of a route with a 5xx status. Pure.
 
-import type { ServiceView } from "#contract/services.ts";
-import type { ClusterProblem } from "#contract/status.ts";
-import { routeKey } from "../model/ingress.ts";
+import type { ServiceView } from "#contract/services/services.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { routeKey } from "../model/network/ingress.ts";
 import { type ErrorsByRoute, isFailing } from "../usage/route-errors.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 import type { ServiceRecords } from "./services.ts";

@@ -2,13 +2,13 @@
 // whose stack lacks grants. A confined token may use settings that reach outside its stack only if an admin has allowed
 // them. Such a permission is a grant. Pure.
 
-import type { StackGrantsView } from "#contract/grants.ts";
-import type { ClusterProblem } from "#contract/status.ts";
-import { DEFAULT_TOKEN_LIFETIME_S, isActiveToken } from "../commands/tokens.ts";
-import { countsInOldTasks, renderGrants } from "../model/grants.ts";
+import type { StackGrantsView } from "#contract/access/grants.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import { DEFAULT_TOKEN_LIFETIME_S, isActiveToken } from "../commands/access/tokens.ts";
+import { countsInOldTasks, renderGrants } from "../model/access/grants.ts";
 import type { UserToken } from "../model/records.ts";
-import { quoteWord } from "../model/shell-word.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import { quoteWord } from "../base/shell-word.ts";
+import { matchesStack } from "../model/services/stack-name.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 const DAY_MS = 86_400_000;

@@ -1,9 +1,9 @@
 // Finds the problems of a volume's backups and restores: what prevents them, what failed, and what takes too long.
 // Pure.
 
-import type { VolumeBackupView } from "#contract/backups.ts";
-import type { VolumeView } from "#contract/volumes.ts";
-import { formatRoundedDuration } from "../facts/rollouts.ts";
+import type { VolumeBackupView } from "#contract/volumes/backups.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { formatRoundedDuration } from "../facts/services/rollouts.ts";
 import {
   addRepositoryNodeRemedy,
   DAMAGE_ADVICE,

@@ -1,6 +1,6 @@
 // Warns when old data of a volume may have contents that its current data lacks, and says how to get them back. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type AgeMsOf, otherVolumesCaveat } from "../volumes/data-advice.ts";
 import { KEPT_COPY_WARNING_MS } from "../volumes/data-risk.ts";
 import { commandToBringBack } from "../volumes/same-moment.ts";

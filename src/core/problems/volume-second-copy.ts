@@ -1,6 +1,6 @@
 // Finds the problems of a volume's second copy: no node can take it, or its last sync has failed. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import type { ProblemDetails } from "./problem.ts";
 import { nodesWithOldData, secondCopyOf, sharesService } from "./volume-state.ts";
 

@@ -1,7 +1,7 @@
 // Translates the optional fields of a volume's API view into explicit states, from which its problems are found. The
 // view's field names are released and cannot change. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 
 /** The copy on another node that `x-davit.copies` asks for. */
 type SecondCopy =

@@ -1,9 +1,9 @@
 // Lists all problems of a volume. This file finds those of its current data, its transfers and its deletion. The
 // neighbouring files find those of its second copy, its old data and its backups. Pure.
 
-import type { ClusterProblem } from "#contract/status.ts";
-import type { VolumeDeletionView, VolumeView } from "#contract/volumes.ts";
-import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
+import type { VolumeDeletionView, VolumeView } from "#contract/volumes/volumes.ts";
+import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/volumes/outside-paths.ts";
 import { type AgeMsOf, recoveryAdvice, type RecoveryContext } from "../volumes/data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 import { volumeBackupProblems } from "./volume-backups.ts";

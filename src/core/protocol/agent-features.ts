@@ -1,15 +1,15 @@
 // Lists the task features that older agents would misread. A task is placed only on nodes whose agents support all
 // the features that it uses. So a cluster keeps working while it is upgraded node by node. Pure.
 
-import { PROBES } from "#contract/constants.ts";
+import { PROBES } from "#contract/base/constants.ts";
 import { type Build, type Feature, supports } from "../model/features.ts";
-import { FILE_VARIABLES, functionHas } from "../model/function-files.ts";
-import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
-import { isClusterImage } from "../model/image.ts";
-import { secretUses } from "../model/secret.ts";
-import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
-import { storedFoldersOf } from "../model/stored-folder.ts";
-import { isProgram } from "../model/program.ts";
+import { FILE_VARIABLES, functionHas } from "../model/functions/function-files.ts";
+import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/functions/function.ts";
+import { isClusterImage } from "../model/services/image.ts";
+import { secretUses } from "../model/access/secret.ts";
+import type { ProbeKind, TaskTemplate } from "../model/services/service-spec.ts";
+import { storedFoldersOf } from "../model/volumes/stored-folder.ts";
+import { isProgram } from "../model/services/program.ts";
 
 /** A feature's name for users, and what an agent must support for it. */
 type FeatureRequirement = { readonly needs: Feature | number; readonly feature: string };

@@ -1,6 +1,6 @@
 // Defines the requests from the coordinator to an agent to run restic on a volume's backup repository. Data only.
 
-import type { Snapshot, SnapshotResult } from "../model/volume-backup.ts";
+import type { Snapshot, SnapshotResult } from "../model/volumes/volume-backup.ts";
 import type { PeerListener, PeerRoute } from "./peer-route.ts";
 import type { VerifyOptions, VerifyResult } from "./verify-calls.ts";
 

@@ -1,8 +1,8 @@
 // Encodes and decodes control frames as newline-delimited JSON, with a limit on the line length. Pure except for its
 // own buffer and caches.
 
-import { DavitError } from "../model/errors.ts";
-import type { Routes } from "../model/routes.ts";
+import { DavitError } from "../base/errors.ts";
+import type { Routes } from "../model/network/routes.ts";
 import { type Frame, MAX_FRAME_BYTES, type RoutesFrame } from "./frames.ts";
 import { RenewalExpander, type ShortRenewal } from "./short-renewals.ts";
 import { frameFromWire, frameToWire } from "./wire-names.ts";

@@ -1,7 +1,7 @@
 // Encodes and decodes the frames of an exec session: 1 byte type, 4 bytes big-endian length, then the payload. The
 // agent's stream carries them back to back, and a WebSocket carries one per message. Pure except for its own buffer.
 
-import { DavitError } from "../model/errors.ts";
+import { DavitError } from "../base/errors.ts";
 
 /**
  * The frame types. Only the coordinator sends `ack` and `started`. `ack` carries the total number of input bytes that

@@ -2,7 +2,7 @@
 // replies with the layers it already has, and the coordinator sends the rest. If the coordinator is unavailable, an
 // agent fetches images from other nodes.
 
-import type { ImageBlob, ImageContent, ImagePush } from "../model/image.ts";
+import type { ImageBlob, ImageContent, ImagePush } from "../model/services/image.ts";
 
 /** The node records these pushes for a restore of the coordinator. Older agents ignore them. */
 type WithPushes = { readonly pushes?: readonly ImagePush[] };

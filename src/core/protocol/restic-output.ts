@@ -1,7 +1,7 @@
 // Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
 
 import { indicatesRepositoryDamage } from "../backups/volume-backups.ts";
-import type { Snapshot } from "../model/volume-backup.ts";
+import type { Snapshot } from "../model/volumes/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
   CONSISTENCY_PATTERN_PREFIX,

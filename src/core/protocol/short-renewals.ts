@@ -2,8 +2,8 @@
 // in its number and time. The coordinator's end of a stream leaves out the rest, and the agent's end restores it, so
 // sessions see only whole renewals. Pure except for the last renewal of the stream.
 
-import { deepEqual } from "../model/canonical.ts";
-import { DavitError } from "../model/errors.ts";
+import { deepEqual } from "../base/canonical.ts";
+import { DavitError } from "../base/errors.ts";
 import type { Frame, LeaseRenewal } from "./frames.ts";
 
 /** The stream's last whole renewal, with another `seq` and with `ms` as its `coordinatorTimeMs`. */

@@ -2,7 +2,7 @@
 // files, or that is empty. So this module reads each header until it finds the two zero blocks that end an archive.
 // Pure except for its own buffer.
 
-import { DavitError } from "../model/errors.ts";
+import { DavitError } from "../base/errors.ts";
 import { ArchiveTree } from "./archive-tree.ts";
 
 const BLOCK_BYTES = 512;

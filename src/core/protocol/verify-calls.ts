@@ -1,6 +1,6 @@
 // Defines what an agent needs for the trial restore of a backup besides the snapshot, and what it answers. Data only.
 
-import type { TrialService } from "../model/verification.ts";
+import type { TrialService } from "../model/volumes/verification.ts";
 
 export type VerifyOptions = {
   /**

@@ -3,10 +3,10 @@
 // input frame holds the request as JSON, and the exit frame holds the outcome.
 
 import { nodeSupports } from "../model/features.ts";
-import type { VolumeTransfer } from "../model/volume-transfer.ts";
+import type { VolumeTransfer } from "../model/volumes/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import type { BackupOperations } from "./backup-calls.ts";
-import type { ErrorCode, ErrorKind } from "../model/errors.ts";
+import type { ErrorCode, ErrorKind } from "../base/errors.ts";
 import type { TransferOperations } from "./volume-transfer-calls.ts";
 import type { MomentOperations } from "./moment-calls.ts";
 

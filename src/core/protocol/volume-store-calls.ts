@@ -3,9 +3,9 @@
 // replaces a volume's data with that of a temporary (staging) volume. The fourth asks whether a task has written to the
 // files that a deployment has sent. Data only.
 
-import type { DataHistory, Lineage } from "../model/data-history.ts";
-import type { BackupNote } from "../model/volume-backup.ts";
-import type { CopyContent, KnownFiles } from "../model/sent-files.ts";
+import type { DataHistory, Lineage } from "../model/volumes/data-history.ts";
+import type { BackupNote } from "../model/volumes/volume-backup.ts";
+import type { CopyContent, KnownFiles } from "../model/volumes/sent-files.ts";
 
 /** A Docker volume on a node. */
 export type StoredVolume = {

@@ -2,7 +2,7 @@
 // releases use the same frames, so the names on the wire never change. Pure.
 
 import type { NodeStateReport } from "../model/node-state-report.ts";
-import { createNameTranslator, type SerializedNames } from "../model/serialized-names.ts";
+import { createNameTranslator, type SerializedNames } from "../base/serialized-names.ts";
 import type { Frame } from "./frames.ts";
 
 const NODE_FIELDS = { fields: { networkError: "networkTrouble" } } as const;

@@ -1,9 +1,9 @@
 // Recreates the networks that the coordinator's backup lacks, and corrects the owners that have changed since. Pure.
 
-import { deepEqual } from "../model/canonical.ts";
-import type { ServiceId } from "../model/ids.ts";
+import { deepEqual } from "../base/canonical.ts";
+import type { ServiceId } from "../base/ids.ts";
 import type { Network } from "../model/records.ts";
-import type { NetworkOwnership, RoutesSection } from "../model/routes.ts";
+import type { NetworkOwnership, RoutesSection } from "../model/network/routes.ts";
 import { buildNetworkSection } from "../routes/cluster-routes.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { serviceRoutesOf } from "./reports.ts";

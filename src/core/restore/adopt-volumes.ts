@@ -1,18 +1,18 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
 // moved since the backup. No task may start on stale data. Pure.
 
-import { hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { nodesWith, pinOf, tiedNodesOf } from "../facts/copies.ts";
-import { ChangeSet } from "../commands/change-set.ts";
+import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
+import { nodesWith, pinOf, tiedNodesOf } from "../facts/volumes/copies.ts";
+import { ChangeSet } from "../commands/base/change-set.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import { fitsOneStack } from "../grants/stack-scope.ts";
-import { deepEqual } from "../model/canonical.ts";
-import { includesGeneration } from "../model/data-history.ts";
-import type { NodeId } from "../model/ids.ts";
+import { deepEqual } from "../base/canonical.ts";
+import { includesGeneration } from "../model/volumes/data-history.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
-import { isNodeLocalVolume } from "../model/service-spec.ts";
+import { isNodeLocalVolume } from "../model/services/service-spec.ts";
 import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
-import type { VolumePin } from "../model/volume-pin.ts";
+import type { VolumePin } from "../model/volumes/volume-pin.ts";
 import { type State, volumeByName } from "../model/world.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";

@@ -1,7 +1,7 @@
 // Collects the changes of an adoption, which reconciles the state from a backup with the tasks that the nodes run. Each
 // change is applied to a working copy immediately, so later decisions see the change. Pure.
 
-import type { IdSource } from "../model/ids.ts";
+import type { IdSource } from "../base/ids.ts";
 import type { Change } from "../model/records.ts";
 import { applyChange, copyState, type MutableState, type State } from "../model/world.ts";
 

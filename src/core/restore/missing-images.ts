@@ -3,14 +3,20 @@
 // evidence comes from the nodes' reports. Nodes record for which stack each image was pushed, so a push for one stack
 // leaves the others alone. Pure.
 
-import { imageReferencesToKeep } from "../commands/images.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { isEdgeNode } from "../facts/sites.ts";
+import { imageReferencesToKeep } from "../commands/images/images.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { isEdgeNode } from "../facts/nodes/sites.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
-import { isClusterImage, referenceHasName, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
-import type { ImagePush, StoredImage } from "../model/image.ts";
+import {
+  isClusterImage,
+  referenceHasName,
+  normalizeImageName,
+  shortReference,
+  splitDigest,
+} from "../model/services/image.ts";
+import type { ImagePush, StoredImage } from "../model/services/image.ts";
 import type { Change } from "../model/records.ts";
-import type { MissingImage } from "../model/restore.ts";
+import type { MissingImage } from "../model/cluster/restore.ts";
 import type { State } from "../model/world.ts";
 import { type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
 

@@ -2,19 +2,19 @@
 // tasks ("adoption"). The nodes' routes (their network configuration) list every service, including jobs and services
 // scaled to zero, but contain no specs. So such services can be reported, but not reconstructed. Pure.
 
-import { versionsOf } from "../facts/versions.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { usedConfigIds } from "../facts/used-configs.ts";
+import { versionsOf } from "../facts/services/versions.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { usedConfigIds } from "../facts/services/used-configs.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
-import { deepEqual } from "../model/canonical.ts";
-import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";
-import { functionStackName, isServerlessFunction } from "../model/function.ts";
-import type { ServiceId } from "../model/ids.ts";
+import { deepEqual } from "../base/canonical.ts";
+import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
+import { functionStackName, isServerlessFunction } from "../model/functions/function.ts";
+import type { ServiceId } from "../base/ids.ts";
 import type { Service } from "../model/records.ts";
-import type { MissingService, ServiceUses } from "../model/restore.ts";
-import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
-import { isJobMode } from "../model/service-spec.ts";
-import { storedFoldersOf } from "../model/stored-folder.ts";
+import type { MissingService, ServiceUses } from "../model/cluster/restore.ts";
+import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import { isJobMode } from "../model/services/service-spec.ts";
+import { storedFoldersOf } from "../model/volumes/stored-folder.ts";
 import type { State } from "../model/world.ts";
 import { buildDashboardSection, buildIngressSection } from "../routes/ingress-routes.ts";
 import { buildMissingServiceSections, withNamesOnly } from "../routes/missing-service-routes.ts";
@@ -26,7 +26,7 @@ import {
   serviceRoutesOf,
   tasksOfUnknownVersions,
 } from "./reports.ts";
-import { withoutOneOffSuffix } from "../model/one-off-name.ts";
+import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 
 type ComparisonInput = {
   readonly backup: State;

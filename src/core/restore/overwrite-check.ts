@@ -1,7 +1,7 @@
 // Decides whether a restore may overwrite the data in a directory without `--force`. Pure.
 
-import { DavitError } from "../model/errors.ts";
-import type { EpochHistory } from "../model/lease.ts";
+import { DavitError } from "../base/errors.ts";
+import type { EpochHistory } from "../model/nodes/lease.ts";
 import type { State } from "../model/world.ts";
 
 /**

@@ -3,8 +3,8 @@
 // task's slot number. This file undoes both. Otherwise a new task in another slot would get the values of an existing
 // task. Pure.
 
-import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
-import type { ContainerSpec, Mount, VolumeMount } from "../model/service-spec.ts";
+import { mountedVolumeName } from "../facts/volumes/per-replica-volumes.ts";
+import type { ContainerSpec, Mount, VolumeMount } from "../model/services/service-spec.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { fillTemplate, type TemplateValues } from "../assignments/templates.ts";
 

@@ -3,14 +3,20 @@
 // constrained to their current nodes until the service is deployed again. That deployment has the same template hash
 // and replaces no task. Pure.
 
-import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
-import type { NodeId } from "../model/ids.ts";
-import { optionalField } from "../model/optional-field.ts";
-import type { PublishedPort } from "../model/published-port.ts";
+import { FENCING_TOKEN_VARIABLE } from "../model/services/fencing-token.ts";
+import type { NodeId } from "../base/ids.ts";
+import { optionalField } from "../base/optional-field.ts";
+import type { PublishedPort } from "../model/network/published-port.ts";
 import type { GenericResourceIds } from "../model/records.ts";
-import type { IngressRoutes, ServiceRoutes } from "../model/routes.ts";
-import type { ContainerSpec, PortSpec, ServiceMode, ServiceSpec, TaskTemplate } from "../model/service-spec.ts";
-import { DEFAULT_UPDATE_POLICY } from "../model/update-policy.ts";
+import type { IngressRoutes, ServiceRoutes } from "../model/network/routes.ts";
+import type {
+  ContainerSpec,
+  PortSpec,
+  ServiceMode,
+  ServiceSpec,
+  TaskTemplate,
+} from "../model/services/service-spec.ts";
+import { DEFAULT_UPDATE_POLICY } from "../model/services/update-policy.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { type AssignedTask, reconstructContainer } from "./reconstruct-container.ts";
 

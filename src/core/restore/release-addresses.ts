@@ -3,19 +3,19 @@
 // Its earlier versions lose it too, so that no rollback brings it back. Pure.
 
 import { INGRESS_PORTS } from "../commands/checks/check-ingress.ts";
-import { versionsOf } from "../facts/versions.ts";
-import { hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { currentVersion } from "../facts/current-version.ts";
-import { clusterOf } from "../facts/nodes.ts";
-import { type HostPortBinding, PortClaims } from "../facts/ports.ts";
-import { DASHBOARD_SERVICE_ID } from "../model/dashboard.ts";
-import type { ServiceId } from "../model/ids.ts";
-import { coversHost, type IngressSpec, routeKey } from "../model/ingress.ts";
-import { portUnlessRange } from "../model/published-port.ts";
+import { versionsOf } from "../facts/services/versions.ts";
+import { hasConfinedWriter } from "../facts/access/confined-stacks.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { clusterOf } from "../facts/nodes/nodes.ts";
+import { type HostPortBinding, PortClaims } from "../facts/network/ports.ts";
+import { DASHBOARD_SERVICE_ID } from "../facts/access/dashboard.ts";
+import type { ServiceId } from "../base/ids.ts";
+import { coversHost, type IngressSpec, routeKey } from "../model/network/ingress.ts";
+import { portUnlessRange } from "../model/network/published-port.ts";
 import type { Service } from "../model/records.ts";
-import type { RoutesSection, ServiceRoutes } from "../model/routes.ts";
-import type { PortSpec } from "../model/service-spec.ts";
-import { specHashes } from "../model/spec-hash.ts";
+import type { RoutesSection, ServiceRoutes } from "../model/network/routes.ts";
+import type { PortSpec } from "../model/services/service-spec.ts";
+import { specHashes } from "../model/services/spec-hash.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { toMissingService } from "./missing-services.ts";
 import { ingressRoutesOf, type NodeReports, serviceRoutesOf, tasksInReports } from "./reports.ts";

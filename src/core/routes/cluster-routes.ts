@@ -2,11 +2,11 @@
 // between nodes) and the Compose networks. Pure.
 
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
-import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
-import type { TrustedProxies } from "../model/ingress.ts";
-import { type Cidr, overlaps, parseCidr, renderCidr, withBrackets } from "../model/ip-address.ts";
-import type { MeshEndpoint } from "../model/mesh-endpoint.ts";
-import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
+import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/network/routes.ts";
+import type { TrustedProxies } from "../model/network/ingress.ts";
+import { type Cidr, overlaps, parseCidr, renderCidr, withBrackets } from "../base/ip-address.ts";
+import type { MeshEndpoint } from "../model/network/mesh-endpoint.ts";
+import { meshAddress, nodeNumber, servicePool } from "../model/network/subnets.ts";
 import { findCluster, type State } from "../model/world.ts";
 import { chooseRelay, onlyGatewaysOf } from "./choose-relay.ts";
 

@@ -1,10 +1,10 @@
 // Keeps a route working while an update moves it to another port: a task that does not listen there gets its requests
 // on the port that it had. Pure.
 
-import { isInProgress } from "../facts/rollouts.ts";
-import { routeKey } from "../model/ingress.ts";
+import { isInProgress } from "../facts/services/rollouts.ts";
+import { routeKey } from "../model/network/ingress.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
-import type { EarlierPort } from "../model/routes.ts";
+import type { EarlierPort } from "../model/network/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 export function earlierPortsOf(state: State, service: Service, tasks: readonly Task[]): readonly EarlierPort[] {

@@ -2,11 +2,11 @@
 // certificates and the ACME challenges. That configuration is also called "routes". It consists of sections, and each
 // section has a key. Pure.
 
-import type { ServiceId } from "../model/ids.ts";
-import type { Certificate } from "../model/certificate.ts";
-import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../model/dashboard.ts";
-import { withSupportedErrorPages } from "../model/ingress.ts";
-import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/routes.ts";
+import type { ServiceId } from "../base/ids.ts";
+import type { Certificate } from "../model/network/certificate.ts";
+import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../facts/access/dashboard.ts";
+import { withSupportedErrorPages } from "../model/network/ingress.ts";
+import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/network/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
 import type { Task } from "../model/records.ts";
 import { plannedGapOf } from "./planned-gap.ts";

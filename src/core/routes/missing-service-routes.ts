@@ -1,8 +1,8 @@
 // Keeps the DNS names of the services that a restore of the coordinator has lost. Without them, a caller would get the
 // address of another stack's service with the same name or alias. Pure.
 
-import { itemsMissingAfterRestore } from "../facts/missing-items.ts";
-import type { ServiceRoutes } from "../model/routes.ts";
+import { itemsMissingAfterRestore } from "../facts/cluster/missing-items.ts";
+import type { ServiceRoutes } from "../model/network/routes.ts";
 import type { State } from "../model/world.ts";
 
 /** Returns a section with the same names, which resolve to no address. */

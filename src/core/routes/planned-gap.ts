@@ -2,12 +2,12 @@
 // davit has made itself and expects to end: an update, a restart, a rollback or a move. It uses committed records only.
 // Pure.
 
-import { isStoredAsLost } from "../facts/nodes.ts";
-import { isPausedByFailure } from "../facts/rollouts.ts";
-import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/tasks.ts";
+import { isStoredAsLost } from "../facts/nodes/nodes.ts";
+import { isPausedByFailure } from "../facts/services/rollouts.ts";
+import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/services/tasks.ts";
 import type { Service, Task } from "../model/records.ts";
-import type { IngressRoutes } from "../model/routes.ts";
-import { desiredReplicas } from "../model/scale.ts";
+import type { IngressRoutes } from "../model/network/routes.ts";
+import { desiredReplicas } from "../facts/services/scale.ts";
 import type { State } from "../model/world.ts";
 
 /** `tasks` are all tasks of the service. */

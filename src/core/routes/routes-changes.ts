@@ -3,8 +3,8 @@
 // kind stand together in one list, because such lists compress well. A change is compressed once for all nodes, whereas
 // compression by SSH would repeat the work for each. Pure.
 
-import { asId, idAfterStep, stepBetweenIds } from "../model/ids.ts";
-import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes, MeshRoutes } from "../model/routes.ts";
+import { asId, idAfterStep, stepBetweenIds } from "../base/ids.ts";
+import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes, MeshRoutes } from "../model/network/routes.ts";
 import { MESH_SECTION_KEY } from "./cluster-routes.ts";
 
 type Sections = Routes["sections"];

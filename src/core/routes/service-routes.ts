@@ -5,22 +5,22 @@
 import { own } from "../grants/container-rules.ts";
 import { findMissingGrants } from "../grants/missing-grants.ts";
 import { StackScope } from "../grants/stack-scope.ts";
-import { confinedPatternsOf, hasConfinedWriter } from "../facts/confined-stacks.ts";
-import { compareText } from "../model/compare.ts";
-import type { ServiceId } from "../model/ids.ts";
+import { confinedPatternsOf, hasConfinedWriter } from "../facts/access/confined-stacks.ts";
+import { compareText } from "../base/compare.ts";
+import type { ServiceId } from "../base/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
-import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/published-port.ts";
-import type { Endpoint, PolicyRule, ServiceRoutes } from "../model/routes.ts";
+import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/network/published-port.ts";
+import type { Endpoint, PolicyRule, ServiceRoutes } from "../model/network/routes.ts";
 import {
   type AllowedCaller,
   isJobMode,
   type NetworkAttachment,
   type PortSpec,
   type ServiceSpec,
-} from "../model/service-spec.ts";
+} from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { isAbandoned, isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
-import { withoutOneOffSuffix } from "../model/one-off-name.ts";
+import { withoutOneOffSuffix } from "../model/services/one-off-name.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 const DOTTED_HOST = /^[\w-]+(\.[\w-]+)+$/;

@@ -1,7 +1,7 @@
 // Stores the usage history of the cluster, its nodes and its services in fixed-size series: one value per minute for
 // two hours, and five-minute means for a day. The caller passes in the time.
 
-import type { UsageMetrics, UsageHistoryView, UsageView } from "#contract/usage.ts";
+import type { UsageMetrics, UsageHistoryView, UsageView } from "#contract/monitoring/usage.ts";
 import { METRIC_NAMES, roundMetric, sumMetrics } from "./metrics.ts";
 
 export const MINUTE_MS = 60_000;

@@ -1,8 +1,8 @@
 // Computes usage metrics as rates from two counter readings, and sums metrics. An unknown value stays absent and never
 // becomes zero. Pure.
 
-import type { UsageMetrics } from "#contract/usage.ts";
-import type { Counters } from "../model/usage-counters.ts";
+import type { UsageMetrics } from "#contract/monitoring/usage.ts";
+import type { Counters } from "../model/nodes/usage-counters.ts";
 
 const COUNTER_BY_METRIC = {
   cpuCores: "cpuSeconds",

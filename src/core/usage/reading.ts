@@ -1,10 +1,10 @@
 // Validates an agent's usage reading, so that a faulty node cannot corrupt the metrics of other nodes or the metrics
 // output. Pure.
 
-import { DavitError } from "../model/errors.ts";
-import type { NodeId } from "../model/ids.ts";
+import { DavitError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Task } from "../model/records.ts";
-import type { Counters, TaskCounters, UsageReading } from "../model/usage-counters.ts";
+import type { Counters, TaskCounters, UsageReading } from "../model/nodes/usage-counters.ts";
 import type { State } from "../model/world.ts";
 
 const RESOURCE_COUNTERS = ["cpuSeconds", "memoryBytes", "receivedBytes", "sentBytes"] as const;

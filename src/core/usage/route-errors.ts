@@ -2,9 +2,9 @@
 // with a 5xx status. A minute counts only if the service ran unchanged throughout, because the ingress itself answers
 // 503 for a service that is down, stopped or in maintenance. Pure.
 
-import { currentVersion } from "../facts/current-version.ts";
-import { isHealthy } from "../facts/tasks.ts";
-import { routeKey } from "../model/ingress.ts";
+import { currentVersion } from "../facts/services/current-version.ts";
+import { isHealthy } from "../facts/services/tasks.ts";
+import { routeKey } from "../model/network/ingress.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import type { NodeSample } from "./usage-view.ts";

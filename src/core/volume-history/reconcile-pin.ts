@@ -2,10 +2,10 @@
 // davit cannot tell, and then what is known about each copy. Pure.
 
 import { updateLastBackupOrigin } from "../backups/kept-backups.ts";
-import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volume-users.ts";
+import { isMountedByGlobalService, mayHaveDataOf } from "../facts/volumes/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
-import { clusterOf, nodeName } from "../facts/nodes.ts";
-import { awaitedHostNames, removedHostNames, unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
+import { clusterOf, nodeName } from "../facts/nodes/nodes.ts";
+import { awaitedHostNames, removedHostNames, unknownHostsThatMayHaveData } from "../facts/volumes/blocked-volumes.ts";
 import {
   copyOn,
   createdNodesOf,
@@ -16,14 +16,14 @@ import {
   pinOf,
   tiedNodesOf,
   tiesVolumes,
-} from "../facts/copies.ts";
-import { volumeReplicaOf } from "../facts/volume-replicas.ts";
-import { transferOf } from "../facts/volume-transfers.ts";
-import { deepEqual } from "../model/canonical.ts";
-import { includesGeneration } from "../model/data-history.ts";
-import type { IdSource, NodeId } from "../model/ids.ts";
+} from "../facts/volumes/copies.ts";
+import { volumeReplicaOf } from "../facts/volumes/volume-replicas.ts";
+import { transferOf } from "../facts/volumes/volume-transfers.ts";
+import { deepEqual } from "../base/canonical.ts";
+import { includesGeneration } from "../model/volumes/data-history.ts";
+import type { IdSource, NodeId } from "../base/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
-import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
+import type { UnreportedHost, VolumePin } from "../model/volumes/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import {
   type CopyChoice,
@@ -34,13 +34,13 @@ import {
   reportedLineages,
 } from "../volumes/choose-copy.ts";
 import { copiesOf, type DataCopy, type Inventories } from "../volumes/inventory.ts";
-import { keptDataOf } from "../facts/removed-volumes.ts";
+import { keptDataOf } from "../facts/volumes/removed-volumes.ts";
 import { discard } from "../volumes/discard.ts";
 import { makeCurrent, withoutConflict } from "../volumes/make-current.ts";
 import { observe } from "../volumes/observe.ts";
 import { putPin, withFields } from "../volumes/copy-list.ts";
-import { eventOf } from "../commands/command.ts";
-import type { ChangeSet } from "../commands/change-set.ts";
+import { eventOf } from "../commands/base/command.ts";
+import type { ChangeSet } from "../commands/base/change-set.ts";
 
 /** What the steps that compare a volume's record with the nodes' reports work on. */
 export type PinReconcileContext = {

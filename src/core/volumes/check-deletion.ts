@@ -1,7 +1,7 @@
 // Refuses a deletion that risks more than its user has accepted. data-risk.ts says what the risks are. Pure.
 
-import type { AcceptedRisk, CopyRiskView, VolumeView } from "#contract/volumes.ts";
-import { DavitError } from "../model/errors.ts";
+import type { AcceptedRisk, CopyRiskView, VolumeView } from "#contract/volumes/volumes.ts";
+import { DavitError } from "../base/errors.ts";
 import { type Copy, worstRiskAbove } from "./data-risk.ts";
 
 /** What a request deletes. Volumes and nodes are given by name. */

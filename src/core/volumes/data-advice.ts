@@ -2,11 +2,11 @@
 // synced copy on another node), its last backup, and its old copies (outdated data that remains on a node). The newest
 // that can be reached is recommended. The others follow as alternatives, and an empty volume comes last. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { knownBackupTime } from "../backups/volume-backups.ts";
-import { compareBy } from "../model/compare.ts";
-import { EARLIER_DATA_NOTE } from "../facts/restore-warnings.ts";
-import { formatRoundedDuration } from "../facts/rollouts.ts";
+import { compareBy } from "../base/compare.ts";
+import { EARLIER_DATA_NOTE } from "../facts/volumes/restore-warnings.ts";
+import { formatRoundedDuration } from "../facts/services/rollouts.ts";
 import { commandToBringBack } from "./same-moment.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */

@@ -2,9 +2,9 @@
 // apply the same rules for a coordinator that lacks them. A volume's current data is on its `nodes`, or on `tiedTo` if
 // a global service has separate data on further nodes. Pure.
 
-import type { NodeView } from "#contract/nodes.ts";
-import type { AcceptedRisk, CopyRiskView, VolumeSizeView, VolumeView } from "#contract/volumes.ts";
-import { formatBytes } from "../model/format-bytes.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { AcceptedRisk, CopyRiskView, VolumeSizeView, VolumeView } from "#contract/volumes/volumes.ts";
+import { formatBytes } from "../base/format-bytes.ts";
 import type { AgeMsOf } from "./data-advice.ts";
 
 /**

@@ -3,8 +3,8 @@
 // nodes of its site (its peers). Pure.
 
 import type { OtherCopies } from "../model/assignments.ts";
-import type { NodeId } from "../model/ids.ts";
-import type { MeshNode } from "../model/routes.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { MeshNode } from "../model/network/routes.ts";
 
 /** How long a silent node is awaited if it may have a copy. After a power failure, hosts do not boot equally fast. */
 const COPY_WAIT_MS = 60_000;

@@ -1,8 +1,8 @@
 // Takes copies off a volume's list, and follows a host that gets a new node ID. Neither touches data: a `VolumeDeletion`
 // does that, with the user's consent. Pure.
 
-import type { NodeId } from "../model/ids.ts";
-import type { Copy, VolumePin } from "../model/volume-pin.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { Copy, VolumePin } from "../model/volumes/volume-pin.ts";
 import { withCopies } from "./copy-list.ts";
 
 /** Without `nodeIds`, the copies on all nodes go. */

@@ -1,10 +1,10 @@
 // Compares a local folder with the volume that takes its place. A deployment may replace the volume's files only if
 // they are still those that an earlier deployment has sent. Pure.
 
-import { canonicalJson } from "../model/canonical.ts";
-import { FOLDER_ROOT, type FolderEntry, PLACEHOLDERS } from "../model/folder-contents.ts";
-import type { LocalEntry } from "../model/stored-folder.ts";
-import type { KnownFiles } from "../model/sent-files.ts";
+import { canonicalJson } from "../base/canonical.ts";
+import { FOLDER_ROOT, type FolderEntry, PLACEHOLDERS } from "../model/volumes/folder-contents.ts";
+import type { LocalEntry } from "../model/volumes/stored-folder.ts";
+import type { KnownFiles } from "../model/volumes/sent-files.ts";
 
 /** `content` identifies the entry's kind and content. Owners and times do not count: they differ between checkouts. */
 export type ListedFile = { readonly path: string; readonly content: string };

@@ -1,7 +1,7 @@
 // Selects the data that `davit volume prune` deletes. Old data means outdated copies (`oldOn`), and volumes that hold
 // another volume's previous data (`replaced`). Old data stays if its risk is higher than the user has accepted. Pure.
 
-import type { AcceptedRisk, CopyRiskView, VolumeView } from "#contract/volumes.ts";
+import type { AcceptedRisk, CopyRiskView, VolumeView } from "#contract/volumes/volumes.ts";
 import { risksOfDeletion, type VolumeRisks } from "./check-deletion.ts";
 import { worstRiskAbove } from "./data-risk.ts";
 

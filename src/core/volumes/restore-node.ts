@@ -4,12 +4,12 @@
 import { volumeGroupOf } from "./volume-groups.ts";
 import { nodeWithBackups } from "../backups/protection.ts";
 import { backupRecordOf } from "../backups/volume-backups.ts";
-import { volumeBlockReason } from "../facts/blocked-volumes.ts";
-import { dataNodesOf } from "../facts/copies.ts";
-import { isConfiguration } from "../facts/sent-files.ts";
-import { mainSiteNodes } from "../facts/sites.ts";
-import { byName } from "../model/compare.ts";
-import type { NodeId } from "../model/ids.ts";
+import { volumeBlockReason } from "../facts/volumes/blocked-volumes.ts";
+import { dataNodesOf } from "../facts/volumes/copies.ts";
+import { isConfiguration } from "../facts/volumes/sent-files.ts";
+import { mainSiteNodes } from "../facts/nodes/sites.ts";
+import { byName } from "../base/compare.ts";
+import type { NodeId } from "../base/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { bestNodeFor } from "../place/volume-move.ts";

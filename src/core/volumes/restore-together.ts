@@ -1,9 +1,9 @@
 // Decides what a restore of several volumes may do. Each volume gets its data in a step of its own, so their services must
 // be unable to start between those steps. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { knownBackupTime } from "../backups/volume-backups.ts";
-import { DavitError } from "../model/errors.ts";
+import { DavitError } from "../base/errors.ts";
 
 /** `node` is the target, if the user has named one. A service waits for a volume whose data is elsewhere or gone. */
 export function checkServicesWait(

@@ -1,8 +1,8 @@
 // Volumes that a service mounts together, such as a database and its log, must be from the same moment. Replaced data
 // comes back one volume at a time, so the services must not run in between. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
-import { DavitError } from "../model/errors.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { DavitError } from "../base/errors.ts";
 
 export type SameMoment = NonNullable<NonNullable<VolumeView["replacedData"]>[number]["sameMoment"]>;
 

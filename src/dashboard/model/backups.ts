@@ -1,7 +1,7 @@
 // Derives the state of a volume's backups, the progress of a running operation, and the result of the last one. Pure.
 
-import type { EventView } from "#contract/system.ts";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { EventView } from "#contract/cluster/system.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { isUnresolvedFailure } from "#core/backups/volume-backups.ts";
 import type { Status, Tone } from "./status.ts";
 

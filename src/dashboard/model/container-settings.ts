@@ -1,9 +1,16 @@
 // Translates a container's specification back to the keys of a Compose file. Pure.
 
-import type { BlockIoLimits, ContainerSpec, DeviceRate, Hook, Mount, RuntimeOptions } from "#contract/container.ts";
-import { FILES_FOLDER } from "#core/model/function-files.ts";
-import { BUNDLE_FOLDER, FUNCTION_IMAGE, RUNTIME_VARIABLES } from "#core/model/function.ts";
-import { shortReference } from "#core/model/image.ts";
+import type {
+  BlockIoLimits,
+  ContainerSpec,
+  DeviceRate,
+  Hook,
+  Mount,
+  RuntimeOptions,
+} from "#contract/services/container.ts";
+import { FILES_FOLDER } from "#core/model/functions/function-files.ts";
+import { BUNDLE_FOLDER, FUNCTION_IMAGE, RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
+import { shortReference } from "#core/model/services/image.ts";
 import {
   describeConverted,
   formatComposeDuration,

@@ -1,7 +1,7 @@
 // Reconstructs the deployments of a stack from the versions of its services. Versions belong to the same deployment if
 // they have the same creation time. `davit stack rollback` uses the same rule. Pure.
 
-import type { RolloutDetailView, VersionHistoryView } from "#contract/rollouts.ts";
+import type { RolloutDetailView, VersionHistoryView } from "#contract/services/rollouts.ts";
 
 export type DeployedVersion = VersionHistoryView & { readonly service: string };
 export type Deployment = Pick<VersionHistoryView, "createdAt" | "by" | "source"> & {

@@ -1,6 +1,6 @@
 // Finds the settings in which two versions of a service differ. Pure.
 
-import type { ServiceSpec } from "#contract/service-spec.ts";
+import type { ServiceSpec } from "#contract/services/service-spec.ts";
 import { serviceSettings } from "./service-settings.ts";
 import { groupedByKey, type Setting } from "./settings.ts";
 

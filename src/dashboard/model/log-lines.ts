@@ -1,6 +1,6 @@
 // Sorts the page's log lines and drops duplicates. Also turns the user's filter into a query. Pure.
 
-import type { LogLine, LogQuery } from "#contract/tasks.ts";
+import type { LogLine, LogQuery } from "#contract/services/tasks.ts";
 
 /** `since` and `until` are ISO 8601 times. */
 export type LogFilter = {

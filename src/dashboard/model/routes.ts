@@ -1,6 +1,6 @@
 // Turns ingress routes into addresses that a browser can open. Pure.
 
-import type { IngressRouteView } from "#contract/ingress.ts";
+import type { IngressRouteView } from "#contract/network/ingress.ts";
 
 const HOST_NAME = /^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/;
 

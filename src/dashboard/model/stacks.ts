@@ -1,7 +1,7 @@
 // Groups services by stack, chooses the display names of serverless functions, and sums up the state of a stack. Pure.
 
-import type { ServiceView } from "#contract/services.ts";
-import { functionStackName, isServerlessFunction } from "#core/model/function.ts";
+import type { ServiceView } from "#contract/services/services.ts";
+import { functionStackName, isServerlessFunction } from "#core/model/functions/function.ts";
 import { type Cluster, problemsOf, sortedByName } from "./cluster.ts";
 import { serviceStatus, type Status, type Tone } from "./status.ts";
 

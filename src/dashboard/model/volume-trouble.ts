@@ -1,6 +1,6 @@
 // Derives what is wrong with a volume, and whether one action mends it. Pure.
 
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, problemsOf } from "./cluster.ts";
 import { problemTone, type Status } from "./status.ts";
 

@@ -3,7 +3,7 @@
 import { type FunctionComponent, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { displayName } from "../model/stacks.ts";
-import { Dialogs, toastStore } from "./dialog.tsx";
+import { Dialogs, toastStore } from "./components/dialog.tsx";
 import {
   clusterStore,
   isAdmin,
@@ -13,12 +13,12 @@ import {
   connectionErrorStore,
   usageStore,
   versionStore,
-} from "./live.ts";
-import { Overview } from "./overview.tsx";
-import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components.tsx";
-import { IS_SERVED_BY_INGRESS, logIn, logOut } from "./socket.ts";
-import { Store, useStore } from "./store.ts";
-import { Tasks } from "./tasks.tsx";
+} from "./data/live.ts";
+import { Overview } from "./pages/overview.tsx";
+import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components/components.tsx";
+import { IS_SERVED_BY_INGRESS, logIn, logOut } from "./data/socket.ts";
+import { Store, useStore } from "./data/store.ts";
+import { Tasks } from "./pages/tasks.tsx";
 
 type Page = {
   readonly path: string;
@@ -35,43 +35,47 @@ const MENU: Readonly<Record<string, readonly Page[]>> = {
   Look: [
     { path: "", title: "Overview", View: Overview },
     { path: "tasks", title: "Tasks", View: Tasks },
-    { path: "logs", title: "Logs", View: lazyPage(async () => (await import("./logs-page.tsx")).LogsPage) },
-    { path: "events", title: "Events", View: lazyPage(async () => (await import("./lists.tsx")).Events) },
+    { path: "logs", title: "Logs", View: lazyPage(async () => (await import("./pages/logs-page.tsx")).LogsPage) },
+    { path: "events", title: "Events", View: lazyPage(async () => (await import("./pages/lists.tsx")).Events) },
   ],
   Run: [
-    { path: "stacks", title: "Stacks", View: lazyPage(async () => (await import("./stacks.tsx")).Stacks) },
-    { path: "services", title: "Services", View: lazyPage(async () => (await import("./service.tsx")).ServicePage) },
-    { path: "jobs", title: "Jobs", View: lazyPage(async () => (await import("./jobs.tsx")).Jobs) },
-    { path: "images", title: "Images", View: lazyPage(async () => (await import("./images.tsx")).Images) },
+    { path: "stacks", title: "Stacks", View: lazyPage(async () => (await import("./pages/stacks.tsx")).Stacks) },
+    {
+      path: "services",
+      title: "Services",
+      View: lazyPage(async () => (await import("./pages/service.tsx")).ServicePage),
+    },
+    { path: "jobs", title: "Jobs", View: lazyPage(async () => (await import("./pages/jobs.tsx")).Jobs) },
+    { path: "images", title: "Images", View: lazyPage(async () => (await import("./pages/images.tsx")).Images) },
     {
       path: "deploy",
       title: "Deploy",
-      View: lazyPage(async () => (await import("./deploy.tsx")).Deploy),
+      View: lazyPage(async () => (await import("./pages/deploy.tsx")).Deploy),
       isShownInMenu: mayDeploy,
     },
   ],
   Data: [
-    { path: "volumes", title: "Volumes", View: lazyPage(async () => (await import("./volumes.tsx")).Volumes) },
-    { path: "backups", title: "Backups", View: lazyPage(async () => (await import("./volumes.tsx")).Backups) },
-    { path: "secrets", title: "Secrets", View: lazyPage(async () => (await import("./secrets.tsx")).Secrets) },
+    { path: "volumes", title: "Volumes", View: lazyPage(async () => (await import("./pages/volumes.tsx")).Volumes) },
+    { path: "backups", title: "Backups", View: lazyPage(async () => (await import("./pages/volumes.tsx")).Backups) },
+    { path: "secrets", title: "Secrets", View: lazyPage(async () => (await import("./pages/secrets.tsx")).Secrets) },
   ],
   "Set up": [
-    { path: "nodes", title: "Nodes", View: lazyPage(async () => (await import("./nodes.tsx")).Nodes) },
+    { path: "nodes", title: "Nodes", View: lazyPage(async () => (await import("./pages/nodes.tsx")).Nodes) },
     {
       path: "certificates",
       title: "Certificates",
-      View: lazyPage(async () => (await import("./lists.tsx")).Certificates),
+      View: lazyPage(async () => (await import("./pages/lists.tsx")).Certificates),
     },
     {
       path: "notifications",
       title: "Notifications",
-      View: lazyPage(async () => (await import("./notifications.tsx")).Notifications),
+      View: lazyPage(async () => (await import("./pages/notifications.tsx")).Notifications),
       isShownInMenu: isUnconfined,
     },
     {
       path: "audit",
       title: "Audit log",
-      View: lazyPage(async () => (await import("./lists.tsx")).Audit),
+      View: lazyPage(async () => (await import("./pages/lists.tsx")).Audit),
       isShownInMenu: isAdmin,
     },
   ],
@@ -79,7 +83,7 @@ const MENU: Readonly<Record<string, readonly Page[]>> = {
 const PAGES = Object.values(MENU).flat();
 const LOGIN_PREFIX = "#login=";
 const INVITATION_PREFIX = "#invitation=";
-const Login = lazy("the login", async () => (await import("./login.tsx")).Login);
+const Login = lazy("the login", async () => (await import("./pages/login.tsx")).Login);
 
 const pathStore = new Store<readonly string[]>([]);
 

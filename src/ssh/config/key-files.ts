@@ -1,9 +1,9 @@
 // Reads the key files and certificates that the user's SSH configuration names for a host. Does not import ssh2.
 
 import { existsSync } from "node:fs";
-import { DavitError } from "#core/model/errors.ts";
-import { blobOfLine, skipStrings, splitString, typeOfKey } from "../keys/wire.ts";
-import { readOrThrow } from "../local-file.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { blobOfLine, skipStrings, splitString, typeOfKey } from "../base/key-encoding.ts";
+import { readOrThrow } from "../base/local-file.ts";
 import { type HostSettings, isNone } from "./parse.ts";
 import { expandPath, type PathContext } from "./tokens.ts";
 

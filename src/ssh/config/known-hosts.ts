@@ -4,7 +4,7 @@
 
 import { createHmac } from "node:crypto";
 import type { SshAddress } from "#core/model/records.ts";
-import { quoteWord } from "#core/model/shell-word.ts";
+import { quoteWord } from "#core/base/shell-word.ts";
 import { matchesPatterns } from "./patterns.ts";
 
 export type KnownHost = {

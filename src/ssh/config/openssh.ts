@@ -5,7 +5,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { readFileOrEmpty } from "../local-file.ts";
+import { readFileOrEmpty } from "../base/local-file.ts";
 import type { ConfigLine } from "./parse.ts";
 import { isPlainName, type PathContext } from "./tokens.ts";
 

@@ -2,8 +2,8 @@
 // be asked. As in ssh, the first value wins, except that key and certificate files accumulate. If an unsupported
 // directive would affect the result, an error with its line number is thrown.
 
-import { DavitError } from "#core/model/errors.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { matchesPatterns } from "./patterns.ts";
 
 export type ConfigLine = {

@@ -5,11 +5,11 @@
 import { existsSync, globSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { SshAddress } from "#core/model/records.ts";
-import type { SshTarget } from "../target.ts";
-import { readOrThrow } from "../local-file.ts";
+import type { SshTarget } from "../base/target.ts";
+import { readOrThrow } from "../base/local-file.ts";
 import { type KeyFiles, readKeys } from "./key-files.ts";
 import { askOpenSsh, SYSTEM_CONFIG } from "./openssh.ts";
 import { aliasLinesFor, knownHostLinesFor } from "./known-hosts.ts";

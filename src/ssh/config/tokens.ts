@@ -4,7 +4,7 @@
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { hostname, userInfo } from "node:os";
-import type { SshTarget } from "../target.ts";
+import type { SshTarget } from "../base/target.ts";
 
 export type PathContext = {
   readonly home: string;

@@ -4,8 +4,8 @@
 
 import { createPrivateKey } from "node:crypto";
 import { utils } from "ssh2";
-import { DavitError } from "#core/model/errors.ts";
-import { renderPrivateKey } from "../key-pair.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { renderPrivateKey } from "../base/key-pair.ts";
 
 /** Returns the decrypted key. Throws `invalid_input` if the passphrase is wrong or the key type is unknown. */
 export function unlockKey(path: string, keyText: string, passphrase: string): string {

@@ -2,12 +2,12 @@
 // which leads only to the coordinator. Each request has its own connection, and every request may be repeated.
 
 import { randomUUID } from "node:crypto";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { connect } from "../connection.ts";
-import { execStream } from "../dial.ts";
-import { DialPolicy } from "../dial-policy.ts";
-import { SSH_USER } from "../paths.ts";
-import { formatAddress } from "../target.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { connect } from "../connection/connection.ts";
+import { execStream } from "../connection/dial.ts";
+import { DialPolicy } from "../connection/dial-policy.ts";
+import { SSH_USER } from "../base/paths.ts";
+import { formatAddress } from "../base/target.ts";
 import { type JoinCall, type JoinCalls, signMessage, UNKNOWN_INVITATION_LINE, verifyMessage } from "./messages.ts";
 import { type JoinToken, loginKeyOf } from "./token.ts";
 

@@ -2,20 +2,20 @@
 // registers with the coordinator, starts the mesh, and waits until the coordinator has connected through a gateway.
 // Every step is idempotent, so an interrupted join can be run again.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { ensureAgentRunning } from "../bootstrap/agent.ts";
-import type { HostFacts } from "../bootstrap/facts.ts";
-import { checkHost, installNode, type InstalledNode } from "../bootstrap/install-node.ts";
-import { ownAddressOf } from "../bootstrap/own-address.ts";
-import { REMOVAL_SERVICE_NAME } from "../bootstrap/removal.ts";
-import { createStepRunner, type StepOutcome, type StepProgress } from "../bootstrap/steps.ts";
-import { lastLine } from "../script.ts";
-import { AGENT_BINARY, NODE_FILE } from "../paths.ts";
+import { ensureAgentRunning } from "../install/agent.ts";
+import type { HostFacts } from "../preflight/facts.ts";
+import { checkHost, installNode, type InstalledNode } from "../install/install-node.ts";
+import { ownAddressOf } from "../preflight/own-address.ts";
+import { REMOVAL_SERVICE_NAME } from "../host-files/removal.ts";
+import { createStepRunner, type StepOutcome, type StepProgress } from "../base/steps.ts";
+import { lastLine } from "../base/script.ts";
+import { AGENT_BINARY, NODE_FILE } from "../base/paths.ts";
 import type { SshAddress } from "#core/model/records.ts";
 import type { CallCoordinator, Timers } from "./coordinator-calls.ts";
 import type { JoinCalls } from "./messages.ts";
-import { formatMeshEndpoint } from "#core/model/mesh-endpoint.ts";
+import { formatMeshEndpoint } from "#core/model/network/mesh-endpoint.ts";
 
 export type JoinDeviceInput = Timers & {
   /** A root shell on the device. */

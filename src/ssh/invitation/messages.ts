@@ -3,11 +3,11 @@
 // coordinator, so only add optional fields.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
-import type { ErrorCode } from "#core/model/errors.ts";
-import type { DeviceKeys } from "#core/model/node-invitation.ts";
+import type { ErrorCode } from "#core/base/errors.ts";
+import type { DeviceKeys } from "#core/model/nodes/node-invitation.ts";
 import type { SshAddress } from "#core/model/records.ts";
-import type { MeshRoutes } from "#core/model/routes.ts";
-import type { MeshSettings } from "../bootstrap/network-plan.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
+import type { MeshSettings } from "../preflight/network-plan.ts";
 import { deriveKey } from "./token.ts";
 
 export type JoinCalls = {

@@ -3,9 +3,9 @@
 // the coordinator. Gateways learn neither the secret nor the second key.
 
 import { createHash, createHmac } from "node:crypto";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { SshAddress } from "#core/model/records.ts";
-import { keyPairFromSeed, type SshKeyPair } from "../key-pair.ts";
+import { keyPairFromSeed, type SshKeyPair } from "../base/key-pair.ts";
 
 export const SECRET_BYTES = 24;
 const PREFIX = "davit1-";

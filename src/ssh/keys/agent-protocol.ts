@@ -3,7 +3,7 @@
 
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
-import { encodeNumber, encodeStrings, splitString } from "./wire.ts";
+import { encodeNumber, encodeStrings, splitString } from "../base/key-encoding.ts";
 
 const MESSAGE = { failure: 5, listKeys: 11, keys: 12, sign: 13, signature: 14 } as const;
 const FLAG_BY_HASH = { sha256: 2, sha512: 4 } as const;

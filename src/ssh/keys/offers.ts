@@ -2,13 +2,13 @@
 // server limits the number of offers (MaxAuthTries, default: 6).
 
 import { type ParsedKey, utils } from "ssh2";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { ConnectError } from "../connect-error.ts";
-import { fingerprint } from "../host-keys.ts";
-import type { Credentials, SshTarget } from "../target.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { ConnectError } from "../base/connect-error.ts";
+import { fingerprint } from "./host-keys.ts";
+import type { Credentials, SshTarget } from "../base/target.ts";
 import { listAgentKeys, type SigningKey } from "./agent-protocol.ts";
 import { signWithPrivateKey } from "./signed-login.ts";
-import { blobOfLine, typeOfKey, skipStrings } from "./wire.ts";
+import { blobOfLine, typeOfKey, skipStrings } from "../base/key-encoding.ts";
 
 export type KeyOffer = SigningKey & {
   readonly source: "key file" | "agent key" | "certificate";

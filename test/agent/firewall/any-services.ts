@@ -1,8 +1,8 @@
 // Generates random services for property tests which check that nft accepts the rules for any network view.
 
 import fc from "fast-check";
-import { asId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { endpoint, inNetworks, service } from "./views.ts";
 
 /** Services with random names, networks, ports, weights and policies. Some of them can scale to zero. */

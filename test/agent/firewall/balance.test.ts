@@ -2,8 +2,8 @@
 // for one client on every node.
 
 import { describe, expect, test } from "vitest";
-import type { Endpoint } from "#core/model/routes.ts";
-import { balanceRules } from "#workers/agent/network/firewall/balance.ts";
+import type { Endpoint } from "#core/model/network/routes.ts";
+import { balanceRules } from "#workers/agent/network/base/balance.ts";
 import { endpoint } from "./views.ts";
 
 /** Returns the nftables map that routes clients to endpoints. */

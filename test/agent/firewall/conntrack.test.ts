@@ -1,9 +1,9 @@
 // Tests how the agent reads the kernel's connection tracking table, and which entries it deletes.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { Conntrack, parseConnections, staleEndpoints } from "#workers/agent/network/firewall/conntrack.ts";
-import type { CommandResult, RunHostCommand } from "#workers/agent/network/run-command.ts";
+import type { CommandResult, RunHostCommand } from "#workers/agent/os/run-command.ts";
 import { endpoint, service, viewOf } from "./views.ts";
 
 const LISTING = [

@@ -2,7 +2,7 @@
 // real kernel.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";

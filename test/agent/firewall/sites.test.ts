@@ -2,16 +2,16 @@
 // mesh of these tests n1 to n3 are the main site, n4 and n5 a shop, and n6 a farm.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { renderResolvConf } from "#workers/agent/network/dns/resolv-conf.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { renderRuleset } from "#workers/agent/network/firewall/ruleset.ts";
 import { planServers } from "#workers/agent/network/ingress/plan-servers.ts";
-import { proxyConfig } from "#workers/agent/network/ingress/proxy-config.ts";
-import { preferOwnSite } from "#workers/agent/network/site-preference.ts";
+import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
+import { preferOwnSite } from "#workers/agent/network/base/site-preference.ts";
 import { meshWithSites } from "../network/network-fixtures.ts";
 import { endpoint, FACTS, inNetworks, service, taskAt, viewOf } from "./views.ts";
 

@@ -1,8 +1,8 @@
 // Builds network views of a three-node cluster for the firewall tests, with one-line helpers for services and
 // endpoints.
 
-import { asId } from "#core/model/ids.ts";
-import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import type { HostNetworkInfo } from "#workers/agent/network/firewall/rule-inputs.ts";

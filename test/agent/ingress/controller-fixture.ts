@@ -2,9 +2,9 @@
 // views.
 
 import { newCaCertificate, newCertificate, newKey } from "#certificates/x509.ts";
-import type { IngressSpec } from "#core/model/ingress.ts";
-import { asId } from "#core/model/ids.ts";
-import type { Endpoint, IngressRoutes } from "#core/model/routes.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Endpoint, IngressRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { createHasher } from "#system/hasher.ts";
 import { IngressController } from "#workers/agent/network/ingress/ingress-controller.ts";

@@ -3,10 +3,10 @@
 // sessions.
 
 import { X509Certificate } from "node:crypto";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { IngressFiles } from "#workers/agent/network/ingress/ingress-files.ts";
 import type { ProxySocket } from "#workers/agent/network/ingress/proxy-socket.ts";
-import type { RunHostCommand } from "#workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
 
 type Server = { address: string; port: string; weight: number; isOut: boolean; used: number; idle: number };
 type Worker = {

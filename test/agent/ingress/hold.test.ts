@@ -2,8 +2,8 @@
 
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { HOLD_MS } from "#workers/agent/network/ingress/hold.ts";
-import { proxyConfig } from "#workers/agent/network/ingress/proxy-config.ts";
+import { HOLD_MS } from "#workers/agent/network/ingress/config/hold.ts";
+import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
 import { endpoint, IngressHost, route, view } from "./controller-fixture.ts";
 
 const [OLD, NEW] = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { closePorts, openPorts } from "#workers/agent/network/ingress/host-firewall.ts";
-import type { RunHostCommand } from "#workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
 
 /** Builds a host that answers commands by their prefix. Unknown commands exit with 127. */
 function hostWith(answers: Readonly<Record<string, readonly [number, string]>>) {

@@ -8,7 +8,7 @@ import {
   MAX_SAVED_RELOADS,
   RELOAD_INTERVAL_MS,
 } from "#workers/agent/network/ingress/ingress-controller.ts";
-import type { BackendPool } from "#workers/agent/network/ingress/backend-pool.ts";
+import type { BackendPool } from "#workers/agent/network/ingress/config/backend-pool.ts";
 import type { FakeClock } from "#test/fakes/fake-clock.ts";
 import type { FakeProxy, MemoryFiles } from "./fake-proxy.ts";
 import { IngressHost, endpoint, pemFor, route, view } from "./controller-fixture.ts";

@@ -1,7 +1,7 @@
 // Tests when the ingress proxy listens on IPv6, against an in-memory proxy.
 
 import { expect, test } from "vitest";
-import type { IngressSpec } from "#core/model/ingress.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { viewOf } from "../firewall/views.ts";
 import { endpoint, IngressHost, route, view } from "./controller-fixture.ts";
 

@@ -1,9 +1,9 @@
 // Tests that the proxy leaves the unused task of a service with light sleep alone.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
-import { proxyConfig } from "#workers/agent/network/ingress/proxy-config.ts";
-import { backendInput, renderBackendBody } from "#workers/agent/network/ingress/render-backend.ts";
+import { asId } from "#core/base/ids.ts";
+import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
+import { backendInput, renderBackendBody } from "#workers/agent/network/ingress/config/render-backend.ts";
 
 function serverOptionsOf(flag: { readonly sleepsLightly?: true }): string | undefined {
   const routes = [{ host: "a.test", path: "/", port: 80, tls: "off" }] as const;

@@ -4,18 +4,22 @@
 import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { IngressSpec } from "#core/model/ingress.ts";
-import { asId } from "#core/model/ids.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
+import { asId } from "#core/base/ids.ts";
 import { createHasher } from "#system/hasher.ts";
-import { EMPTY_POOL, planBackendPool, SPARE_BACKENDS } from "#workers/agent/network/ingress/backend-pool.ts";
-import { quoteWord } from "#workers/agent/network/ingress/quote.ts";
+import { EMPTY_POOL, planBackendPool, SPARE_BACKENDS } from "#workers/agent/network/ingress/config/backend-pool.ts";
+import { quoteWord } from "#workers/agent/network/ingress/config/quote.ts";
 import {
   backendInput,
   DEFAULT_BACKEND_INPUT,
   renderBackendBody,
-} from "#workers/agent/network/ingress/render-backend.ts";
-import { backendSignature, globalSettingsFor, renderConfig } from "#workers/agent/network/ingress/render-config.ts";
-import type { ProxyRoute } from "#workers/agent/network/ingress/proxy-config.ts";
+} from "#workers/agent/network/ingress/config/render-backend.ts";
+import {
+  backendSignature,
+  globalSettingsFor,
+  renderConfig,
+} from "#workers/agent/network/ingress/config/render-config.ts";
+import type { ProxyRoute } from "#workers/agent/network/ingress/config/proxy-config.ts";
 import { FULL_ROUTE } from "#test/fakes/full-route.ts";
 import { DIRECTORY } from "./fake-proxy.ts";
 

@@ -4,7 +4,7 @@
 
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import type { ServiceId } from "#core/model/ids.ts";
+import type { ServiceId } from "#core/base/ids.ts";
 import type { Log } from "#ports/log.ts";
 import { Activator } from "#workers/agent/network/activator/activator.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { streamEncode } from "dns-packet";
 import { expect, onTestFinished, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { ClientQuota } from "#workers/agent/network/dns/client-quota.ts";
 import { Forwarder } from "#workers/agent/network/dns/forwarder.ts";
 import { listen } from "#workers/agent/network/dns/name-server.ts";

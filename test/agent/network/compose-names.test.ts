@@ -1,7 +1,7 @@
 // Tests the names that programs know from Docker Compose: their own, those of starting tasks, and those of containers.
 
 import { expect, test } from "vitest";
-import type { IngressRoutes } from "#core/model/routes.ts";
+import type { IngressRoutes } from "#core/model/network/routes.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { endpoint, inNetworks, service, viewOf } from "../firewall/views.ts";
 

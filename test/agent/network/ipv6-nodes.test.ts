@@ -1,12 +1,12 @@
 // Tests how a node with an IPv6 address appears in the routes, and in the mesh and the packet rules of each node.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";
 import { planFirewall } from "#workers/agent/network/firewall/plan-firewall.ts";
 import { planMesh } from "#workers/agent/network/mesh/plan-mesh.ts";
 import { chooseAddress, usableEndpoints } from "#workers/agent/network/mesh/underlay.ts";
-import type { RunHostCommand } from "#workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "#workers/agent/os/run-command.ts";
 import { serve } from "#test/api/serving.ts";
 import { viewOf } from "../firewall/views.ts";
 import { meshOf, meshWithSites } from "./network-fixtures.ts";

@@ -2,7 +2,7 @@
 // more often than its mesh.
 
 import { expect, test } from "vitest";
-import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import type { NodeAssignment } from "#core/model/assignments.ts";
 import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
 import { NODE } from "../agent-world.ts";

@@ -3,8 +3,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { isMissedLink, nextHopOf } from "#core/mesh/paths.ts";
-import { asId } from "#core/model/ids.ts";
-import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
 import { type MeshPlan, planMesh, renderWireguardConfig } from "#workers/agent/network/mesh/plan-mesh.ts";
 import { parseRoutes } from "#workers/agent/network/mesh/read-state.ts";

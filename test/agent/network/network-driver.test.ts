@@ -1,7 +1,7 @@
 // Tests how often the agent applies the node's network: without changes, on very slow hosts, and while many tasks start.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { COLLECT_READY_TASKS_MS, NetworkStages } from "#workers/agent/network/network-driver.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -1,7 +1,7 @@
 // Builds mesh nodes, endpoints and services for tests of how nodes apply routes (their network configuration).
 
-import { asId } from "#core/model/ids.ts";
-import type { Endpoint, MeshNode, MeshRoutes, ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Endpoint, MeshNode, MeshRoutes, ServiceRoutes } from "#core/model/network/routes.ts";
 
 export function meshNode(number: number, changes: Partial<MeshNode> = {}): MeshNode {
   return {

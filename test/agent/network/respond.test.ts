@@ -3,7 +3,7 @@
 
 import { type Answer, decode, encode, type Packet } from "dns-packet";
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { respond, Responder } from "#workers/agent/network/dns/respond.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";

@@ -1,7 +1,7 @@
 // Tests running real programs on the host. Every call must return, whatever the program does.
 
 import { expect, test } from "vitest";
-import { runOnHost } from "#workers/agent/network/run-command.ts";
+import { runOnHost } from "#workers/agent/os/run-command.ts";
 
 test("running a host program returns its stdout, stderr and exit code", async () => {
   expect(await runOnHost(["sh", "-c", "cat; echo bad >&2; exit 3"], { stdin: "in" })).toEqual({

@@ -1,7 +1,7 @@
 // Tests which services a node reports as active, so that they do not go to sleep.
 
 import { expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { Activator } from "#workers/agent/network/activator/activator.ts";
 import { ServiceActivityReporter } from "#workers/agent/network/activator/service-activity.ts";

@@ -1,7 +1,7 @@
 // Tests the UDP server of the agent's DNS and echo servers, on the loopback address.
 
 import { expect, onTestFinished, test } from "vitest";
-import { listenOnUdp } from "#workers/agent/network/udp-server.ts";
+import { listenOnUdp } from "#workers/agent/os/udp-server.ts";
 
 const LOOPBACK = "127.0.0.1";
 type Reply = (answer: Uint8Array) => void;

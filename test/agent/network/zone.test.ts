@@ -2,7 +2,7 @@
 // named ports and reverse lookups.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { type DnsClient, Zone } from "#workers/agent/network/dns/zone.ts";
 import { inNetworks, viewOf } from "../firewall/views.ts";
 import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";

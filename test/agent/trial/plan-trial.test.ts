@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { PROGRAM_IMAGE } from "#core/model/program.ts";
-import type { ContainerSpec, Mount } from "#core/model/service-spec.ts";
+import { PROGRAM_IMAGE } from "#core/model/services/program.ts";
+import type { ContainerSpec, Mount } from "#core/model/services/service-spec.ts";
 import { planTrial, type Trial, type TrialInput } from "#workers/agent/trial/plan-trial.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 

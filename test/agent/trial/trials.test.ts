@@ -3,8 +3,8 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { ContainerSpec } from "#core/model/service-spec.ts";
-import { trialName } from "#core/model/verification.ts";
+import type { ContainerSpec } from "#core/model/services/service-spec.ts";
+import { trialName } from "#core/model/volumes/verification.ts";
 import type { TrialStart } from "#core/protocol/verify-calls.ts";
 import { createSubstitute, findOtherData } from "#workers/agent/trial/substitutes.ts";
 import { Trials } from "#workers/agent/trial/trials.ts";

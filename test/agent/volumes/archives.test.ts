@@ -7,7 +7,7 @@ import { describe, expect, test, vi } from "vitest";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { validateTarStream } from "#core/protocol/tar-validation.ts";
 import { tarOf } from "#test/tar-archive.ts";
-import { type Lineage, nextLineage } from "#core/model/data-history.ts";
+import { type Lineage, nextLineage } from "#core/model/volumes/data-history.ts";
 import { createVolumeDisk } from "#workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore } from "#workers/agent/volumes/store/volume-store.ts";
 import { CONTAINER, contentsOf, DATA, INCOMING, mountDisk, useTwoNodes, VOLUME } from "./two-nodes.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { BackupOperationDeps } from "#workers/agent/volumes/backup/backup-host.ts";
 import { withHooks } from "#workers/agent/volumes/backup/hooks.ts";
-import { takeTurn } from "#workers/agent/volumes/container-turns.ts";
+import { takeTurn } from "#workers/agent/volumes/base/container-turns.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 
 function backupWithHook(state: string) {

@@ -7,13 +7,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { createVolumeOperations, DirectConnectionError } from "#coordinator/agent-client/volume-operations.ts";
-import type { CopyTransports } from "#coordinator/volumes/copy-passes.ts";
-import { createPeerPipe } from "#coordinator/volumes/peer-pipes.ts";
+import type { CopyTransports } from "#coordinator/volumes/clients/copy-passes.ts";
+import { createPeerPipe } from "#coordinator/volumes/clients/peer-pipes.ts";
 import type { Node } from "#core/model/records.ts";
 import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "#ports/engine-volumes.ts";
 import { createSystemClock } from "#system/clock.ts";
-import { runOnHost } from "#workers/agent/network/run-command.ts";
+import { runOnHost } from "#workers/agent/os/run-command.ts";
 import { serveVolumeOperation } from "#workers/agent/volumes/serve-operation.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";
 

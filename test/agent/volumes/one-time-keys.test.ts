@@ -1,7 +1,7 @@
 // Tests how the agent finds the files in which it may authorize a one-time SSH key.
 
 import { expect, test } from "vitest";
-import { keysFilesOf } from "#workers/agent/volumes/one-time-keys.ts";
+import { keysFilesOf } from "#workers/agent/volumes/base/one-time-keys.ts";
 
 test.each([
   ["port 22\nauthorizedkeysfile .ssh/authorized_keys\n", ["/var/lib/davit-ssh/.ssh/authorized_keys"]],

@@ -3,8 +3,8 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { recordSnapshotId } from "#workers/agent/volumes/backup/known-snapshots.ts";
-import { isHarmlessFileError } from "#workers/agent/volumes/transfer/file-errors.ts";
-import { checkIsPlainFolder } from "#workers/agent/volumes/plain-folder.ts";
+import { isHarmlessFileError } from "#workers/agent/volumes/base/file-errors.ts";
+import { checkIsPlainFolder } from "#workers/agent/volumes/base/plain-folder.ts";
 import { CHANGES } from "./sample-files.ts";
 import { CONTAINER, contentsOf, COPYING, DATA, INCOMING, mountDisk, useTwoNodes, VOLUME } from "./two-nodes.ts";
 

@@ -1,7 +1,7 @@
 // Defines a test fixture: two nodes in scratch folders, with the coordinator's clients for their volumes.
 
 import { afterAll, beforeEach, onTestFinished } from "vitest";
-import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/volume-client.ts";
+import { createVolumeClient, type VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
 import { createVolumeReplicaClient } from "#coordinator/volumes/volume-replica-client.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { MountingContainer } from "#ports/engine-volumes.ts";

@@ -1,7 +1,7 @@
 // Tests how a paused container is resumed, with a model of Docker and of the container's cgroup.
 
 import { expect, test } from "vitest";
-import { type PausedContainer, unpause } from "#workers/agent/volumes/transfer/unpause.ts";
+import { type PausedContainer, unpause } from "#workers/agent/volumes/moment/unpause.ts";
 
 /** Docker resumes only a frozen container, and waits while a command that the pause has caught is still frozen. */
 function containerWith(changes: Partial<Record<"isPaused" | "hasCaughtCommand" | "isDockerHung", boolean>>) {

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
-import { type DataHistory, type Lineage, nextLineage } from "#core/model/data-history.ts";
+import { type DataHistory, type Lineage, nextLineage } from "#core/model/volumes/data-history.ts";
 import type { ActivateRequest } from "#core/protocol/volume-store-calls.ts";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
 import { mustKeepReplica } from "#workers/agent/volumes/store/history-rules.ts";

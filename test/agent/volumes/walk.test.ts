@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { walk } from "#workers/agent/volumes/backup/walk.ts";
+import { walk } from "#workers/agent/volumes/base/walk.ts";
 
 test.each([
   ["a", ["a"]],

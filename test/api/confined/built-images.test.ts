@@ -1,7 +1,7 @@
 // Tests that a confined token cannot run the copy of another stack's image that a build has left in a node's Docker.
 
 import { expect, test } from "vitest";
-import { addImage } from "#core/commands/images.ts";
+import { addImage } from "#core/commands/images/images.ts";
 import { confine } from "#core/confinement/confine.ts";
 import { deploy, refusal } from "../serving.ts";
 import { confinedTo, forbidden, grant, setUp, stack } from "./set-up.ts";

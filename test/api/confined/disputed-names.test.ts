@@ -1,7 +1,7 @@
 // Tests that after a restore nobody fills a volume or secret which a confined stack uses under a name that it has lost.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { deploy, refusal } from "../serving.ts";
 import { grant, MOUNTS_D, setUp, stack, X } from "./set-up.ts";
 

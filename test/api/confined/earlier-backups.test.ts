@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
-import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
-import { asId } from "#core/model/ids.ts";
-import type { Snapshot } from "#core/model/volume-backup.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { grant, setUp } from "./set-up.ts";
 
 test.each(["a cause", "only a text"])(

@@ -2,8 +2,8 @@
 // secret, a volume or a network that is not granted.
 
 import { describe, expect, test } from "vitest";
-import type { StackSpec } from "#contract/service-spec.ts";
-import { asId } from "#core/model/ids.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
+import { asId } from "#core/base/ids.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { deploy } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, setUp, stack, X } from "./set-up.ts";

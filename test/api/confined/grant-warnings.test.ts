@@ -1,7 +1,7 @@
 // Tests that an admin is warned of a grant for another stack's image or backup repository.
 
 import { expect, test } from "vitest";
-import { addImage } from "#core/commands/images.ts";
+import { addImage } from "#core/commands/images/images.ts";
 import { deploy } from "../serving.ts";
 import { backup, grant, MOUNTS_D, setUp, stack } from "./set-up.ts";
 

@@ -2,9 +2,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { countValues, LARGE_BODY_BYTES, LargeBodies, MAX_CONFINED_VALUES } from "#api/large-bodies.ts";
+import { countValues, LARGE_BODY_BYTES, LargeBodies, MAX_CONFINED_VALUES } from "#api/server/large-bodies.ts";
 import { scopesOfToken } from "#auth/roles.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { refusal } from "../serving.ts";

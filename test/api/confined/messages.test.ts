@@ -1,9 +1,9 @@
 // Tests through the API what errors and warnings tell a confined token.
 
 import { describe, expect, test } from "vitest";
-import type { StackSpec } from "#contract/service-spec.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
 import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { deploy, refusal, type Serving } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA } from "./set-up.ts";
 

@@ -2,11 +2,11 @@
 
 import { describe, expect, test } from "vitest";
 import { checkForeignBackups } from "#core/backups/ownership.ts";
-import type { Snapshot } from "#core/model/volume-backup.ts";
-import type { StackSpec } from "#contract/service-spec.ts";
-import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 

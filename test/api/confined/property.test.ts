@@ -2,7 +2,7 @@
 // random-run.ts checks every request. PROPERTY_SEED chooses other requests.
 
 import { expect, test } from "vitest";
-import { specOf } from "#core/facts/current-version.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
 import { copyState } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";

@@ -4,12 +4,12 @@
 
 import { expect } from "vitest";
 import type { DavitClient } from "#client/types.ts";
-import type { StackSpec } from "#contract/service-spec.ts";
-import { specOf } from "#core/facts/current-version.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { secretUses } from "#core/model/secret.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { secretUses } from "#core/model/access/secret.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { copyState, RECORD_KINDS, type State } from "#core/model/world.ts";
 import { restore } from "#test/core/restore/restored-world.ts";
 import { deploy, type Serving } from "../serving.ts";

@@ -1,7 +1,7 @@
 // Tests that a confined token cannot reach the data of volumes before a restored coordinator knows whose it is.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { deploy, refusal } from "../serving.ts";
 import { setUp, stack, WITH_DATA } from "./set-up.ts";
 

@@ -3,7 +3,7 @@
 import { expect } from "vitest";
 import { createClient } from "#client/client.ts";
 import type { DavitClient } from "#client/types.ts";
-import type { StackSpec } from "#contract/service-spec.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
 import { load } from "#test/compose/harness.ts";
 import { populateCluster } from "../populate-cluster.ts";
 import { refusal, serve, type Serving } from "../serving.ts";

@@ -1,8 +1,8 @@
 // Tests that a confined stack and somebody else do not share an object only because they use the same name.
 
 import { describe, expect, test } from "vitest";
-import type { StackSpec } from "#contract/service-spec.ts";
-import { createOneOff, createOneOffFromTemplate } from "#core/commands/one-off.ts";
+import type { StackSpec } from "#contract/services/service-spec.ts";
+import { createOneOff, createOneOffFromTemplate } from "#core/commands/stacks/one-off.ts";
 import { confine } from "#core/confinement/confine.ts";
 import { withForeignNames } from "#core/confinement/foreign-names.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

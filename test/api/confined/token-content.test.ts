@@ -1,7 +1,7 @@
 // Tests that what a confined token has written does not run with a setting that an admin adds without a grant.
 
 import { describe, expect, test } from "vitest";
-import { addImage } from "#core/commands/images.ts";
+import { addImage } from "#core/commands/images/images.ts";
 import { confine } from "#core/confinement/confine.ts";
 import { DockerClient, plainService, stackLabel, withContainer } from "#test/docker-api/serving.ts";
 import { deploy, refusal, type Serving } from "../serving.ts";

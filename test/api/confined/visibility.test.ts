@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { confinedBackend, createSearchQueues } from "#api/confined/backend.ts";
-import { confinedRefusalOf } from "#api/confined/endpoints.ts";
+import { confinedRefusalOf } from "#api/server/confined-endpoints.ts";
 import { ENDPOINTS } from "#contract/api.ts";
 import { NodeLogs } from "#test/fakes/node-logs.ts";
 import { collect, deploy, refusal, serve, type Serving, until } from "../serving.ts";

@@ -1,8 +1,8 @@
 // Tests the certificate loop against an in-memory certificate authority: when it renews, and what its requests contain.
 
 import { expect, onTestFinished, test } from "vitest";
-import { CommitQueue } from "#coordinator/commit-queue.ts";
-import { renewCertificate, validateCertificateReferences } from "#core/commands/certificates.ts";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
+import { renewCertificate, validateCertificateReferences } from "#core/commands/network/certificates.ts";
 import { buildCertificateSection } from "#core/routes/ingress-routes.ts";
 import { CertificateController } from "#coordinator/certificates/certificate-controller.ts";
 import { emptyState } from "#core/model/world.ts";

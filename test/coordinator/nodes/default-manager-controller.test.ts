@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { DefaultManagerController } from "#coordinator/nodes/default-manager-controller.ts";
-import { removeNode, updateNode } from "#core/commands/nodes.ts";
-import type { Command } from "#core/commands/command.ts";
+import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { parseConstraint } from "#core/facts/constraint.ts";
+import { parseConstraint } from "#core/facts/nodes/constraint.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -2,11 +2,11 @@
 // retries have a time limit, and cleanup pauses during a join.
 
 import { expect, test } from "vitest";
-import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { type CleanupResult, HostCleanupController } from "#coordinator/nodes/host-cleanup-controller.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
-import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "#core/model/host-leftovers.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
+import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "#core/model/nodes/host-leftovers.ts";
 import { emptyState } from "#core/model/world.ts";
 import type { CommitResult, Store } from "#ports/store.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";

@@ -7,12 +7,12 @@ import { duplexPair } from "node:stream";
 import { expect, test } from "vitest";
 import { answerDevice } from "#coordinator/nodes/device-requests.ts";
 import { InvitationController } from "#coordinator/nodes/invitation-controller.ts";
-import { revokeInvitation } from "#core/commands/invitations.ts";
-import { removeNode } from "#core/commands/nodes.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
-import { INVITATION_LIFETIME_MS, MAX_INVITATIONS } from "#core/model/node-invitation.ts";
+import { revokeInvitation } from "#core/commands/nodes/invitations.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
+import { INVITATION_LIFETIME_MS, MAX_INVITATIONS } from "#core/model/nodes/node-invitation.ts";
 import type { Node } from "#core/model/records.ts";
 import { Tunnel } from "#core/protocol/tunnel.ts";
 import {

@@ -3,7 +3,7 @@
 
 import { Webhook } from "standardwebhooks";
 import { describe, expect, test } from "vitest";
-import type { NotificationChannelKind } from "#contract/constants.ts";
+import type { NotificationChannelKind } from "#contract/base/constants.ts";
 import { createSender } from "#coordinator/notifications/sender.ts";
 import { composeMessage } from "#core/notifications/message.ts";
 import { createSystemClock } from "#system/clock.ts";

@@ -3,11 +3,11 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { NotificationChannelKind } from "#contract/constants.ts";
-import type { ControllerStatus } from "#contract/controllers.ts";
-import type { ClusterProblem } from "#contract/status.ts";
+import type { NotificationChannelKind } from "#contract/base/constants.ts";
+import type { ControllerStatus } from "#contract/monitoring/controllers.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { NotificationController } from "#coordinator/notifications/notification-controller.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { Message } from "#core/notifications/message.ts";
 import type { SendFailure } from "#core/notifications/outbox.ts";
 import { channelProblems } from "#core/problems/channels.ts";

@@ -1,6 +1,6 @@
 // Builds problems for the tests of notifications.
 
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { createProblem, subjectOf } from "#core/problems/problem.ts";
 
 type Changes = Partial<Pick<ClusterProblem, "severity" | "summary" | "reason" | "remedy" | "causedByNode">>;

@@ -8,7 +8,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { StandbyView } from "#contract/standby.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
 import { serveForwarded, startForwarding } from "#coordinator/pair/hosts/forwarding.ts";
 import { LayerSender, receiveLayers } from "#coordinator/pair/hosts/layers.ts";
 import {
@@ -19,7 +19,7 @@ import {
   writeJsonLine,
 } from "#coordinator/pair/hosts/member-socket.ts";
 import { toPeerStream } from "#coordinator/pair/hosts/network.ts";
-import { type ImageBlob, UPLOAD_RESERVE_BYTES } from "#core/model/image.ts";
+import { type ImageBlob, UPLOAD_RESERVE_BYTES } from "#core/model/services/image.ts";
 import { BlobStore } from "#images/blob-store.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 

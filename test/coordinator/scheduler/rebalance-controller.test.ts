@@ -3,10 +3,10 @@
 
 import { describe, expect, test } from "vitest";
 import type { DavitEvent } from "#core/model/records.ts";
-import type { TaskTemplate } from "#core/model/service-spec.ts";
+import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import { versionKey } from "#core/model/world.ts";
-import { isHealthy } from "#core/facts/tasks.ts";
-import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { isHealthy } from "#core/facts/services/tasks.ts";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { RebalanceController } from "#coordinator/scheduler/rebalance-controller.ts";
 import type { Store } from "#ports/store.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";

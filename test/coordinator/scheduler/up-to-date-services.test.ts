@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { UpToDateServices } from "#coordinator/scheduler/up-to-date-services.ts";
-import { asId, idSourceFrom, type NodeId } from "#core/model/ids.ts";
+import { asId, idSourceFrom, type NodeId } from "#core/base/ids.ts";
 import { copyState, type World } from "#core/model/world.ts";
 import { plan, type UpToDateService } from "#core/plan/plan.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";

@@ -1,7 +1,7 @@
 // Tests what the refusal of an edge node does to the coordinator.
 
 import { expect, test } from "vitest";
-import type { CommitQueue } from "#coordinator/commit-queue.ts";
+import type { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { CoordinatorVotes } from "#coordinator/sessions/coordinator-votes.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -2,7 +2,7 @@
 // whenever it changes.
 
 import { expect, test } from "vitest";
-import type { CommitQueue, CommitRequest } from "#coordinator/commit-queue.ts";
+import type { CommitQueue, CommitRequest } from "#coordinator/base/commit-queue.ts";
 import { ShuttingDownNodes } from "#coordinator/sessions/shutting-down-nodes.ts";
 import type { State } from "#core/model/world.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { NodeTaskIndex } from "#coordinator/sessions/sessions.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 
 test("new limits on logs are sent to every node, even if none of its tasks changes", () => {

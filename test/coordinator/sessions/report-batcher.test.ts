@@ -1,10 +1,10 @@
 // Tests that agent reports reach the state, even when the batch that contained them is rejected.
 
 import { expect, test } from "vitest";
-import { CommitQueue } from "#coordinator/commit-queue.ts";
+import { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import { BATCH_MS, ReportBatcher } from "#coordinator/sessions/report-batcher.ts";
-import { DavitError, DiskFullError } from "#core/model/errors.ts";
-import { asId, type TaskId } from "#core/model/ids.ts";
+import { DavitError, DiskFullError } from "#core/base/errors.ts";
+import { asId, type TaskId } from "#core/base/ids.ts";
 import type { EventDraft, TaskStatus } from "#core/model/records.ts";
 import { emptyState, type MutableState, versionKey } from "#core/model/world.ts";
 import type { Commit, CommitResult, Store } from "#ports/store.ts";

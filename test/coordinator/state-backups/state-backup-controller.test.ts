@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { MIN_BACKUP_INTERVAL_MS, StateBackupController } from "#coordinator/state-backups/state-backup-controller.ts";
-import type { PackedBackup } from "#core/model/backup.ts";
+import type { PackedBackup } from "#core/model/cluster/backup.ts";
 import type { Change, Node } from "#core/model/records.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock, settle } from "#test/fakes/fake-clock.ts";

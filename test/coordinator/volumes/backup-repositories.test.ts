@@ -2,15 +2,15 @@
 // backup.
 
 import { expect, test } from "vitest";
-import { volumeBackupView } from "#api/volumes/backup-views.ts";
+import { volumeBackupView } from "#api/views/volumes/backup-views.ts";
 import { createSecretEncrypter } from "#auth/secret-values.ts";
-import { ensureDefaultPassword } from "#core/commands/volumes/backup-secrets.ts";
+import { ensureDefaultPassword } from "#core/commands/backups/backup-secrets.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { backUpVolume, restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { backUpVolume, restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import { completeTransfer, cancelTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { PASSWORD_SECRET } from "#core/model/volume-backup.ts";
+import { PASSWORD_SECRET } from "#core/model/volumes/volume-backup.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { finishTransfers, KEY, Scenario, volumeAfterMistake } from "./backup-scenario.ts";
 

@@ -3,15 +3,15 @@
 
 import { randomBytes } from "node:crypto";
 import { expect } from "vitest";
-import { volumeBackupView } from "#api/volumes/backup-views.ts";
+import { volumeBackupView } from "#api/views/volumes/backup-views.ts";
 import { createSecretEncrypter } from "#auth/secret-values.ts";
 import { decrypt } from "#auth/encryption.ts";
 import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
-import type { BackupTarget } from "#coordinator/volumes/repository-client.ts";
+import type { BackupTarget } from "#coordinator/volumes/clients/repository-client.ts";
 import { VolumeBackupController } from "#coordinator/volumes/volume-backup-controller.ts";
-import { backUpVolume } from "#core/commands/volumes/volume-backups.ts";
+import { backUpVolume } from "#core/commands/backups/volume-backups.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
-import type { Snapshot, VolumeBackup } from "#core/model/volume-backup.ts";
+import type { Snapshot, VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

@@ -4,8 +4,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach } from "vitest";
-import type { BackupTarget } from "#coordinator/volumes/repository-client.ts";
-import type { BackupOutcome } from "#coordinator/volumes/restic-client.ts";
+import type { BackupTarget } from "#coordinator/volumes/clients/repository-client.ts";
+import type { BackupOutcome } from "#coordinator/volumes/clients/restic-client.ts";
 import { LocalNode } from "./local-hosts.ts";
 import { localRestic } from "./local-restic.ts";
 

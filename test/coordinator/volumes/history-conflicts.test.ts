@@ -2,13 +2,13 @@
 // data, and the user chooses if davit cannot.
 
 import { expect, test } from "vitest";
-import { scaleService } from "#core/commands/services.ts";
-import { confirmDead } from "#core/commands/nodes.ts";
+import { scaleService } from "#core/commands/services/services.ts";
+import { confirmDead } from "#core/commands/nodes/nodes.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
-import { unchanged } from "#core/commands/command.ts";
-import { awaitVolumesOf } from "#core/commands/volumes/node-data.ts";
-import { asId } from "#core/model/ids.ts";
+import { unchanged } from "#core/commands/base/command.ts";
+import { awaitVolumesOf } from "#core/commands/nodes/node-data.ts";
+import { asId } from "#core/base/ids.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

@@ -2,14 +2,14 @@
 // goes back to an earlier state.
 
 import { expect, test } from "vitest";
-import { ChangeSet } from "#core/commands/change-set.ts";
-import { scaleService } from "#core/commands/services.ts";
-import { confirmDead } from "#core/commands/nodes.ts";
+import { ChangeSet } from "#core/commands/base/change-set.ts";
+import { scaleService } from "#core/commands/services/services.ts";
+import { confirmDead } from "#core/commands/nodes/nodes.ts";
 import { completeTransfer } from "#core/commands/volumes/transfer-stages.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData, removeStaleData } from "#core/commands/volumes/volumes.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { asId, idSourceFrom } from "#core/model/ids.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { asId, idSourceFrom } from "#core/base/ids.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import { pendingRoleAssignments } from "#core/volumes/pending-roles.ts";

@@ -3,9 +3,9 @@
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { emptyVolumeErrorMessage } from "#core/backups/volume-backups.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Volume } from "#core/model/records.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 

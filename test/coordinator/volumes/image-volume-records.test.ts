@@ -2,9 +2,9 @@
 // of the cluster.
 
 import { expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { IMAGE_VOLUME_PREFIX } from "#core/model/mounts.ts";
-import { trialName } from "#core/model/verification.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { IMAGE_VOLUME_PREFIX } from "#core/model/services/mounts.ts";
+import { trialName } from "#core/model/volumes/verification.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 test("a coordinator restore records unknown volumes but skips a task's image volume, so that `volume prune` cannot delete the image volume", async () => {

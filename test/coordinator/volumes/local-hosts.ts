@@ -1,10 +1,10 @@
 // Runs the coordinator's real volume scripts in a local directory. Each node is a ScriptHost.
 
-import type { VolumeClientInput } from "#coordinator/volumes/volume-client.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import type { VolumeClientInput } from "#coordinator/volumes/clients/volume-client.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Node, Volume } from "#core/model/records.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { RUNTIME_DIR, STATE_DIR } from "#ssh/paths.ts";
+import { RUNTIME_DIR, STATE_DIR } from "#ssh/base/paths.ts";
 import { ScriptHost } from "#test/ssh/script-host.ts";
 
 export const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;

@@ -1,10 +1,10 @@
 // Tests the attempts of backups to show one moment, alone and in groups, on a node and repositories in memory.
 
 import { expect, test } from "vitest";
-import { createSnapshotOfMoment, type MomentRepository } from "#coordinator/volumes/moment-snapshot.ts";
-import { type HoldMoment, SharedMoments } from "#coordinator/volumes/shared-moments.ts";
+import { createSnapshotOfMoment, type MomentRepository } from "#coordinator/volumes/clients/moment-snapshot.ts";
+import { type HoldMoment, SharedMoments } from "#coordinator/volumes/clients/shared-moments.ts";
 import { newestForeignSnapshot } from "#core/backups/foreign-snapshots.ts";
-import type { Snapshot, SnapshotResult } from "#core/model/volume-backup.ts";
+import type { Snapshot, SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import type { SnapshotRequest } from "#core/protocol/backup-calls.ts";
 import type { MomentRequest } from "#core/protocol/moment-calls.ts";
 import { settleMoment } from "#core/backups/moments.ts";

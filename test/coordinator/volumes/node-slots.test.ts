@@ -2,7 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 import { NodeSlots, slotsFor } from "#coordinator/volumes/node-slots.ts";
-import { createToken } from "#core/commands/tokens.ts";
+import { createToken } from "#core/commands/access/tokens.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { settle } from "#test/fakes/fake-clock.ts";
 

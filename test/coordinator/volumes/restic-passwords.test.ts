@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { recoveryPassword } from "#auth/recovery-key.ts";
-import type { BackupTarget } from "#coordinator/volumes/repository-client.ts";
+import type { BackupTarget } from "#coordinator/volumes/clients/repository-client.ts";
 import { OPTIONS, useFakeRestic } from "./fake-restic.ts";
 
 const { host, restic, place, backUp } = useFakeRestic();

@@ -1,11 +1,11 @@
 // Tests that staging volumes which a crash has left on a node are deleted, and that those in use are not.
 
 import { expect, test } from "vitest";
-import { volumeDeletionViews } from "#api/volumes/volume-views.ts";
+import { volumeDeletionViews } from "#api/views/volumes/volume-views.ts";
 import { StagingCleanupController } from "#coordinator/volumes/staging-cleanup-controller.ts";
-import { restoreVolume } from "#core/commands/volumes/volume-backups.ts";
+import { restoreVolume } from "#core/commands/backups/volume-backups.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";

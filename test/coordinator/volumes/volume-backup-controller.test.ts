@@ -3,8 +3,8 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { createToken } from "#core/commands/tokens.ts";
-import { backUpVolume, cancelRestore, restoreVolume, verifyBackup } from "#core/commands/volumes/volume-backups.ts";
+import { createToken } from "#core/commands/access/tokens.ts";
+import { backUpVolume, cancelRestore, restoreVolume, verifyBackup } from "#core/commands/backups/volume-backups.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 import { Scenario, type CallOutcome } from "./backup-scenario.ts";
 

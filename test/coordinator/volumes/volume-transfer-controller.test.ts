@@ -6,7 +6,7 @@ import { NodeSlots } from "#coordinator/volumes/node-slots.ts";
 import { VolumeTransferController } from "#coordinator/volumes/volume-transfer-controller.ts";
 import { dataOriginOf, hasSameOriginAsLastBackup } from "#core/backups/kept-backups.ts";
 import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { State, World } from "#core/model/world.ts";
 import { controllerContext } from "#test/fakes/controller-context.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";

@@ -1,7 +1,7 @@
 // Tests which of two status reports about a task wins, even if reports arrive late or repeatedly.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import { mergeStatus } from "#core/assignments/merge-status.ts";
 

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { backupsToKeep, keptBackupsNote } from "#core/backups/kept-backups.ts";
-import { asId } from "#core/model/ids.ts";
-import type { Snapshot } from "#core/model/volume-backup.ts";
+import { asId } from "#core/base/ids.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 
 /** Returns the note after a restore, if the repository has these snapshots after the last recorded one. */
 function noteWith(...newer: readonly Snapshot[]): string {

@@ -3,9 +3,9 @@
 import { expect, test } from "vitest";
 import { planMoment, settleMoment } from "#core/backups/moments.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { asId } from "#core/model/ids.ts";
-import type { BackupSpec } from "#core/model/service-spec.ts";
-import type { BackupRun, FutilePauses } from "#core/model/volume-backup.ts";
+import { asId } from "#core/base/ids.ts";
+import type { BackupSpec } from "#core/model/services/service-spec.ts";
+import type { BackupRun, FutilePauses } from "#core/model/volumes/volume-backup.ts";
 import { volumeByName } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../commands/shop-with-data.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { recentBackups } from "#core/backups/recent-backups.ts";
-import type { Snapshot } from "#core/model/volume-backup.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 
 const HOUR_MS = 3_600_000;
 

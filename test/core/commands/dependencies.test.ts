@@ -2,9 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { restartService, updateService } from "#core/commands/services.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { Dependency, ServiceSpec } from "#core/model/service-spec.ts";
+import { restartService, updateService } from "#core/commands/services/services.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { Dependency, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { withExposedPorts } from "#core/assignments/readiness-ports.ts";
 import { JOB, template } from "#test/fakes/world-model.ts";
 import { serviceOf, type ServiceChanges, stackOf } from "#test/fakes/stacks.ts";

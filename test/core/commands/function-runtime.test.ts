@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { updateService } from "#core/commands/services.ts";
-import { syncFunctionRuntime } from "#core/commands/function-runtime.ts";
-import { FUNCTION_IMAGE } from "#core/model/function.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import { updateService } from "#core/commands/services/services.ts";
+import { syncFunctionRuntime } from "#core/commands/services/function-runtime.ts";
+import { FUNCTION_IMAGE } from "#core/model/functions/function.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -6,15 +6,15 @@ import {
   putCertificate,
   removeCertificate,
   renewCertificate,
-} from "#core/commands/certificates.ts";
+} from "#core/commands/network/certificates.ts";
 import { findIngressConflicts, validateIngress } from "#core/commands/checks/check-ingress.ts";
-import type { CommandContext } from "#core/commands/command.ts";
-import { joinDifferences, describeSpecChange } from "#core/commands/stacks/describe-change.ts";
-import type { IngressSpec } from "#core/model/ingress.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { CommandContext } from "#core/commands/base/command.ts";
+import { joinDifferences, describeSpecChange } from "#core/commands/services/describe-change.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
-import { setMaintenance } from "#core/commands/maintenance.ts";
+import { setMaintenance } from "#core/commands/services/maintenance.ts";
 
 const CONTEXT = { nowMs: 1_800_000_000_000 } as CommandContext;
 

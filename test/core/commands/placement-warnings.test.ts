@@ -1,8 +1,8 @@
 // Tests the warnings of a deploy whose placement requirements no node meets. Such a deploy is still accepted.
 
 import { describe, expect, test } from "vitest";
-import { placementWarnings } from "#core/commands/checks/placement-warnings.ts";
-import type { Constraint, PlacementSpec, ResourceAmounts } from "#core/model/service-spec.ts";
+import { placementWarnings } from "#core/commands/warnings/placement-warnings.ts";
+import type { Constraint, PlacementSpec, ResourceAmounts } from "#core/model/services/service-spec.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { deploy, serve } from "#test/api/serving.ts";

@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { validateProgram, validateProgramVolumes } from "#core/commands/checks/check-program.ts";
-import { shouldResolveTag } from "#core/commands/image-digests.ts";
+import { shouldResolveTag } from "#core/commands/images/image-digests.ts";
 import { serviceRule } from "#core/grants/spec-rules.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { findUnsupportedFeature } from "#core/protocol/agent-features.ts";
 import { load, problems, services } from "#test/compose/harness.ts";
 import { initialState } from "#test/fakes/world-model.ts";

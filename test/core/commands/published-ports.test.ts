@@ -2,13 +2,13 @@
 // with a clear message if it is in use.
 
 import { describe, expect, test } from "vitest";
-import { assignPublishedPorts } from "#core/commands/published-ports.ts";
+import { assignPublishedPorts } from "#core/commands/network/published-ports.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { publishedPortsOf } from "#core/model/published-port.ts";
-import type { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { publishedPortsOf } from "#core/model/network/published-port.ts";
+import type { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Listener } from "#core/model/records.ts";
-import type { PortSpec } from "#core/model/service-spec.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -3,16 +3,16 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Command, withAudit } from "#core/commands/command.ts";
+import { type Command, withAudit } from "#core/commands/base/command.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeNode, updateNode } from "#core/commands/nodes.ts";
-import { parseRegistryHost } from "#core/commands/registries.ts";
-import { findByNameOrId, resolveTask } from "#core/commands/resolve.ts";
-import { restartService, rollbackService, scaleService, updateService } from "#core/commands/services.ts";
-import { createToken, revokeToken } from "#core/commands/tokens.ts";
+import { removeNode, updateNode } from "#core/commands/nodes/nodes.ts";
+import { parseRegistryHost } from "#core/commands/access/registries.ts";
+import { findByNameOrId, resolveTask } from "#core/commands/base/resolve.ts";
+import { restartService, rollbackService, scaleService, updateService } from "#core/commands/services/services.ts";
+import { createToken, revokeToken } from "#core/commands/access/tokens.ts";
 import { removeVolume } from "#core/commands/volumes/volumes.ts";
-import { deepEqual } from "#core/model/canonical.ts";
-import { asId } from "#core/model/ids.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { asId } from "#core/base/ids.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

@@ -2,11 +2,11 @@
 // happens to the data.
 
 import { expect } from "vitest";
-import type { Command } from "#core/commands/command.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeNode } from "#core/commands/nodes.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { asId, type NodeId } from "#core/model/ids.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";

@@ -4,10 +4,10 @@
 import { describe, expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { findIgnoredSettings } from "#core/commands/checks/ignored-settings.ts";
-import type { DavitError } from "#core/model/errors.ts";
-import type { IngressSpec } from "#core/model/ingress.ts";
-import { bindablePorts } from "#core/model/published-port.ts";
-import type { ContainerSpec, PortSpec, ServiceSpec, TaskTemplate } from "#core/model/service-spec.ts";
+import type { DavitError } from "#core/base/errors.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
+import { bindablePorts } from "#core/model/network/published-port.ts";
+import type { ContainerSpec, PortSpec, ServiceSpec, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";
 import { buildIngressSection } from "#core/routes/ingress-routes.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";

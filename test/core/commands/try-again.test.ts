@@ -1,7 +1,7 @@
 // Tests redeploying an unchanged stack after its update failed.
 
 import { expect, test } from "vitest";
-import type { Command } from "#core/commands/command.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { applyChanges, type MutableState } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

@@ -1,19 +1,19 @@
 // Tests updates and rollbacks of an application that waits for a migration (`service_completed_successfully`).
 
 import { describe, expect, test } from "vitest";
-import { serviceProblem } from "#api/service-problem.ts";
-import { summarizeService } from "#api/service-views.ts";
-import type { ServiceView } from "#contract/services.ts";
+import { serviceProblem } from "#api/views/diagnosis/service-problem.ts";
+import { summarizeService } from "#api/views/services/service-views.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import { resumeRollout } from "#core/commands/rollouts.ts";
-import { resolveService } from "#core/commands/resolve.ts";
-import { restartService, rollbackService, scaleService } from "#core/commands/services.ts";
+import { resumeRollout } from "#core/commands/services/rollouts.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
+import { restartService, rollbackService, scaleService } from "#core/commands/services/services.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
-import { stopService } from "#core/commands/stop-start.ts";
-import { asId } from "#core/model/ids.ts";
+import { stopService } from "#core/commands/services/stop-start.ts";
+import { asId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import type { Dependency, ServiceSpec } from "#core/model/service-spec.ts";
+import type { Dependency, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB, UNTIL_DONE, UPDATE } from "#test/fakes/world-model.ts";

@@ -2,11 +2,11 @@
 
 import { expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import { removeService, restartService } from "#core/commands/services.ts";
-import { hostnameFor } from "#core/facts/hostnames.ts";
-import type { Mount } from "#core/model/mounts.ts";
+import { removeService, restartService } from "#core/commands/services/services.ts";
+import { hostnameFor } from "#core/facts/volumes/hostnames.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import type { ContainerSpec, ServiceSpec } from "#core/model/service-spec.ts";
+import type { ContainerSpec, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { JOB, UPDATE } from "#test/fakes/world-model.ts";

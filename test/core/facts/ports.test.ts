@@ -2,8 +2,8 @@
 
 import { assert as check, constantFrom, integer, property, record, array } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { firstFreePort, type HostPortBinding, PortClaims, findConflictingBinding } from "#core/facts/ports.ts";
-import type { PortSpec } from "#core/model/service-spec.ts";
+import { firstFreePort, type HostPortBinding, PortClaims, findConflictingBinding } from "#core/facts/network/ports.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
 
 function place(hostIp?: string, published = 80, protocol: "tcp" | "udp" = "tcp"): HostPortBinding {
   return { published, protocol, ...(hostIp === undefined ? {} : { hostIp }) };

@@ -1,12 +1,12 @@
 // Tests a service whose rollout was paused by one failure, and whose task is healthy again.
 
 import { describe, expect, test } from "vitest";
-import { serviceProblem } from "#api/service-problem.ts";
-import { summarizeService } from "#api/service-views.ts";
-import { resolveService } from "#core/commands/resolve.ts";
-import { resumeRollout } from "#core/commands/rollouts.ts";
-import { restartService } from "#core/commands/services.ts";
-import { startService, stopService } from "#core/commands/stop-start.ts";
+import { serviceProblem } from "#api/views/diagnosis/service-problem.ts";
+import { summarizeService } from "#api/views/services/service-views.ts";
+import { resolveService } from "#core/commands/base/resolve.ts";
+import { resumeRollout } from "#core/commands/services/rollouts.ts";
+import { restartService } from "#core/commands/services/services.ts";
+import { startService, stopService } from "#core/commands/services/stop-start.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";
 import { UPDATE } from "#test/fakes/world-model.ts";

@@ -10,8 +10,8 @@ import {
   recordChallenge,
 } from "#core/ingress/certificate-changes.ts";
 import { planCertificates, renewalAt, retryDelayMs } from "#core/ingress/plan-certificates.ts";
-import type { Certificate } from "#core/model/certificate.ts";
-import type { IngressSpec } from "#core/model/ingress.ts";
+import type { Certificate } from "#core/model/network/certificate.ts";
+import type { IngressSpec } from "#core/model/network/ingress.ts";
 import { applyChanges, emptyState, type MutableState } from "#core/model/world.ts";
 
 const DAY = 86_400_000;

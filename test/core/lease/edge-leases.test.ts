@@ -2,10 +2,10 @@
 // of the lease takes effect.
 
 import { describe, expect, test } from "vitest";
-import { withLease } from "#core/facts/sites.ts";
+import { withLease } from "#core/facts/nodes/sites.ts";
 import { heartbeatReceived, type LeaseHolder, startLeases, steadyContactMsOf, tickLeases } from "#core/lease/leases.ts";
-import { asId } from "#core/model/ids.ts";
-import { scaledTimeoutMs } from "#core/model/lease.ts";
+import { asId } from "#core/base/ids.ts";
+import { scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { EdgeSettings } from "#core/model/records.ts";
 import type { Presence } from "#core/model/world.ts";
 

@@ -10,8 +10,8 @@ import {
   startLeases,
   tickLeases,
 } from "#core/lease/leases.ts";
-import { asId, type NodeId } from "#core/model/ids.ts";
-import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "#core/model/lease.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
+import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "#core/model/nodes/lease.ts";
 import type { Presence } from "#core/model/world.ts";
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((name) => asId<"node">(name)) as [NodeId, NodeId, NodeId];

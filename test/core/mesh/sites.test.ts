@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { findMeshFaults } from "#core/mesh/mesh-faults.ts";
-import type { NodeId } from "#core/model/ids.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { NodeStatus } from "#core/model/records.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";

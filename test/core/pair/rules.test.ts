@@ -1,7 +1,7 @@
 // Tests the pure rules of a pair: whose data wins, where the vote lies, and how a witness gives it.
 
 import { describe, expect, test } from "vitest";
-import { asId, type NodeId } from "#core/model/ids.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import { acceptsData, type DatabaseHead, type PairRecord, stepDownReason } from "#core/pair/pair-record.ts";
 import { VoteStore } from "#core/pair/vote-store.ts";
 import { nextVoteStep, type NodeReachability } from "#core/pair/witness-choice.ts";

@@ -3,7 +3,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { versionKey } from "#core/model/world.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { explainPlacement, place } from "#core/place/place.ts";

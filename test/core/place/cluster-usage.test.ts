@@ -3,7 +3,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { asId, type NodeId } from "#core/model/ids.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Task } from "#core/model/records.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";

@@ -2,14 +2,14 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { CONSTRAINT_OPERATORS } from "#core/model/service-spec.ts";
+import { CONSTRAINT_OPERATORS } from "#core/model/services/service-spec.ts";
 import {
   describeUnmetConstraint,
   matcherOf,
   meetsConstraint,
   parseConstraint,
   renderConstraint,
-} from "#core/facts/constraint.ts";
+} from "#core/facts/nodes/constraint.ts";
 import { WorldModel } from "#test/fakes/world-model.ts";
 
 function isMet(text: string, labels: Record<string, string> = {}): boolean {

@@ -1,8 +1,8 @@
 // Tests which node a task is placed on, and the reason that is reported when no node is eligible.
 
 import { describe, expect, test } from "vitest";
-import { asId, type NodeId } from "#core/model/ids.ts";
-import type { PortSpec, Probe, TaskTemplate } from "#core/model/service-spec.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
+import type { PortSpec, Probe, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";
 import { templateKeyOf } from "#core/place/node-usage.ts";
 import { explainPlacement, place, type Placement } from "#core/place/place.ts";

@@ -2,8 +2,8 @@
 // tasks run.
 
 import { expect } from "vitest";
-import { asId } from "#core/model/ids.ts";
-import type { PlacementSpec, ResourceAmounts, TaskTemplate } from "#core/model/service-spec.ts";
+import { asId } from "#core/base/ids.ts";
+import type { PlacementSpec, ResourceAmounts, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 /** Returns a task template with the given placement rules, reservations and image. */

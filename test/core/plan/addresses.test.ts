@@ -2,7 +2,7 @@
 // applied routes without it.
 
 import { describe, expect, test } from "vitest";
-import type { NodeId } from "#core/model/ids.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import { WorldModel, template } from "#test/fakes/world-model.ts";
 
 /** Returns a cluster of two nodes, and a function that makes nodes acknowledge a new routes generation. */

@@ -1,8 +1,8 @@
 // Tests that one service cannot keep the planner from planning the others.
 
 import { expect, test } from "vitest";
-import { idSourceFrom } from "#core/model/ids.ts";
-import type { PlacementSpec } from "#core/model/service-spec.ts";
+import { idSourceFrom } from "#core/base/ids.ts";
+import type { PlacementSpec } from "#core/model/services/service-spec.ts";
 import { plan, type PlanScope } from "#core/plan/plan.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 

@@ -2,17 +2,17 @@
 // each step.
 
 import { expect } from "vitest";
-import { isLost } from "#core/facts/nodes.ts";
-import { findConflictingBinding } from "#core/facts/ports.ts";
-import { hasFailed, hasTerminated, isHealthy, isOnLostNode, hasReleasedResources } from "#core/facts/tasks.ts";
-import type { NodeId, TaskId } from "#core/model/ids.ts";
+import { isLost } from "#core/facts/nodes/nodes.ts";
+import { findConflictingBinding } from "#core/facts/network/ports.ts";
+import { hasFailed, hasTerminated, isHealthy, isOnLostNode, hasReleasedResources } from "#core/facts/services/tasks.ts";
+import type { NodeId, TaskId } from "#core/base/ids.ts";
 import type { Service, Task } from "#core/model/records.ts";
-import { isNodeLocalVolume, type ServiceSpec } from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import { isNodeLocalVolume, type ServiceSpec } from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { versionKey } from "#core/model/world.ts";
-import { meetsConstraint } from "#core/facts/constraint.ts";
-import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/plan-builder.ts";
-import type { Step } from "#core/plan/step.ts";
+import { meetsConstraint } from "#core/facts/nodes/constraint.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "#core/plan/tasks/plan-builder.ts";
+import type { Step } from "#core/plan/tasks/step.ts";
 import { describeStep } from "#core/plan/describe-step.ts";
 import {
   areAllOldTasksBroken,

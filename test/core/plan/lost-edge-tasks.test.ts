@@ -1,7 +1,7 @@
 // Tests what happens to the tasks of edge nodes that are cut off for longer than their lease, and when they return.
 
 import { describe, expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
+import { progressView } from "#api/views/services/progress.ts";
 import { templateFor, withSites } from "#test/fakes/sites.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
 

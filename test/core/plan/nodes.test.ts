@@ -2,7 +2,7 @@
 // checking that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { asId, type NodeId } from "#core/model/ids.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import { template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";
 
 const three = { kind: "replicated", replicas: 3 } as const;

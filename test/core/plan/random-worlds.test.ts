@@ -4,7 +4,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { isHealthy } from "#core/facts/tasks.ts";
+import { isHealthy } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
 import { versionKey } from "#core/model/world.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";

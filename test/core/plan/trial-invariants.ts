@@ -4,13 +4,13 @@
 // rollback starts no task while the old set is complete.
 
 import { expect } from "vitest";
-import { isLost } from "#core/facts/nodes.ts";
-import { isCompleted, isHealthy } from "#core/facts/tasks.ts";
+import { isLost } from "#core/facts/nodes/nodes.ts";
+import { isCompleted, isHealthy } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
-import type { Rollout } from "#core/model/rollout.ts";
-import type { UpdateStrategy } from "#core/model/update-policy.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
+import type { UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { versionKey } from "#core/model/world.ts";
-import type { Step } from "#core/plan/step.ts";
+import type { Step } from "#core/plan/tasks/step.ts";
 import { describeStep } from "#core/plan/describe-step.ts";
 import type { WorldModel } from "#test/fakes/world-model.ts";
 

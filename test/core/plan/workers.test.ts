@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import type { ContainerSpec, Dependency, TaskTemplate } from "#core/model/service-spec.ts";
+import type { ContainerSpec, Dependency, TaskTemplate } from "#core/model/services/service-spec.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 const ONE = { kind: "replicated", replicas: 1 } as const;

@@ -3,7 +3,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Routes } from "#core/model/routes.ts";
+import type { Routes } from "#core/model/network/routes.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import type { RoutesFrame } from "#core/protocol/frames.ts";
 

@@ -3,13 +3,13 @@
 
 import { describe, expect, test } from "vitest";
 import { mergeStatus } from "#core/assignments/merge-status.ts";
-import { addNode } from "#core/commands/add-node.ts";
-import type { Command } from "#core/commands/command.ts";
-import { updateNode } from "#core/commands/nodes.ts";
-import { removeService } from "#core/commands/services.ts";
+import { addNode } from "#core/commands/nodes/add-node.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
+import { removeService } from "#core/commands/services/services.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { previewExpiries, removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { adoptRunningTasks } from "#core/restore/adopt.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

@@ -2,15 +2,15 @@
 
 import { describe, expect, test } from "vitest";
 import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
-import { createNetwork } from "#core/commands/networks.ts";
-import { putSecret } from "#core/commands/secrets.ts";
-import { rollbackService } from "#core/commands/services.ts";
+import { createNetwork } from "#core/commands/network/networks.ts";
+import { putSecret } from "#core/commands/access/secrets.ts";
+import { rollbackService } from "#core/commands/services/services.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confine } from "#core/confinement/confine.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import type { RoutesSection } from "#core/model/routes.ts";
-import type { NetworkSpec, PortSpec, StackSpec } from "#core/model/service-spec.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { RoutesSection } from "#core/model/network/routes.ts";
+import type { NetworkSpec, PortSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { createHasher } from "#system/hasher.ts";
 import { networkOf, serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";

@@ -3,8 +3,8 @@
 import { expect, test } from "vitest";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { checkTaskAccess, checkVolumeAccess, confine } from "#core/confinement/confine.ts";
-import { volumeBlockReason } from "#core/facts/blocked-volumes.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { volumeBlockReason } from "#core/facts/volumes/blocked-volumes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { blockVolumesUntilReported } from "#core/restore/block-volumes.ts";
 import { reconcileInventories } from "#core/volume-history/reconcile-inventories.ts";

@@ -2,13 +2,13 @@
 
 import { expect, test } from "vitest";
 import { RoutesBuilder } from "#coordinator/documents/routes-documents.ts";
-import { dismissRestoreWarnings } from "#core/commands/restore.ts";
+import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confine } from "#core/confinement/confine.ts";
-import { specOf } from "#core/facts/current-version.ts";
-import { itemsMissingAfterRestore } from "#core/facts/missing-items.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import { specOf } from "#core/facts/services/current-version.ts";
+import { itemsMissingAfterRestore } from "#core/facts/cluster/missing-items.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { NetworkSpec, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState } from "#core/model/world.ts";
 import { Zone } from "#workers/agent/network/dns/zone.ts";
 import { commandContext } from "#test/fakes/command-context.ts";

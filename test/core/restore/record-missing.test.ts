@@ -2,16 +2,16 @@
 
 import { describe, expect, test } from "vitest";
 import type { IncomingSecret } from "#core/commands/checks/check-secrets.ts";
-import { addImage, imageReferencesToKeep, removeImage } from "#core/commands/images.ts";
-import { dismissRestoreWarnings, recordReplacedCoordinator } from "#core/commands/restore.ts";
-import { putSecret } from "#core/commands/secrets.ts";
-import { removeService, rollbackService, updateService } from "#core/commands/services.ts";
+import { addImage, imageReferencesToKeep, removeImage } from "#core/commands/images/images.ts";
+import { dismissRestoreWarnings, recordReplacedCoordinator } from "#core/commands/cluster/restore.ts";
+import { putSecret } from "#core/commands/access/secrets.ts";
+import { removeService, rollbackService, updateService } from "#core/commands/services/services.ts";
 import { deployPartOfStack, deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { confine } from "#core/confinement/confine.ts";
 import { missingImageGrants } from "#core/grants/missing-grants.ts";
 import { StackScope } from "#core/grants/stack-scope.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, type State } from "#core/model/world.ts";
 import { networkOf, serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, type WorldModel } from "#test/fakes/world-model.ts";

@@ -1,14 +1,14 @@
 // Builds the reports of a modelled cluster's nodes, and a second cluster whose coordinator starts from a backup.
 
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import type { Command } from "#core/commands/command.ts";
-import { imageReferencesToKeep } from "#core/commands/images.ts";
-import { clusterOf as clusterRecordOf } from "#core/facts/nodes.ts";
-import { asId, type NodeId } from "#core/model/ids.ts";
-import { pushOf } from "#core/model/image.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { imageReferencesToKeep } from "#core/commands/images/images.ts";
+import { clusterOf as clusterRecordOf } from "#core/facts/nodes/nodes.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
+import { pushOf } from "#core/model/services/image.ts";
 import type { NodeStateReport } from "#core/model/node-state-report.ts";
-import type { RoutesSection } from "#core/model/routes.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { RoutesSection } from "#core/model/network/routes.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "#core/model/world.ts";
 import { restoreProblems } from "#core/problems/restore.ts";
 import { adoptRunningTasks, type Adoption } from "#core/restore/adopt.ts";

@@ -2,9 +2,9 @@
 // the section's other fields.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Task } from "#core/model/records.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { buildServiceSection } from "#core/routes/service-routes.ts";
 import { JOB, template, WorldModel } from "#test/fakes/world-model.ts";
 

@@ -3,7 +3,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { UsageView } from "#contract/usage.ts";
+import type { UsageView } from "#contract/monitoring/usage.ts";
 import { emptyHistory, historyView, MAX_SERIES, recordUsage, CLUSTER_SERIES_KEY } from "#core/usage/history.ts";
 
 const START = 30_000_000;

@@ -4,7 +4,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import type { StatusView } from "#contract/status.ts";
+import type { StatusView } from "#contract/monitoring/status.ts";
 import { visit } from "../chaos/requests.ts";
 import { waitUntil } from "../cluster.ts";
 import { exampleBuilder } from "../example-builder.ts";

@@ -2,7 +2,7 @@
 // connection for each request, and repeats none.
 
 import { join } from "node:path";
-import type { ServiceView } from "#contract/services.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { Attempts, nowMs } from "../chaos/attempts.ts";
 import { longestOutage } from "../chaos/report.ts";
 import { visit } from "../chaos/requests.ts";

@@ -2,8 +2,8 @@
 
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
-import type { NodeView } from "#contract/nodes.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { cleanLab, type CoordinatorProcess, startCluster, waitUntil } from "../cluster.ts";
 import { condaProgram } from "../conda-programs.ts";
 import type { HostKind, Lab } from "../lab.ts";

@@ -2,8 +2,8 @@
 // the changes that were acknowledged but are gone. It also asks both coordinators whether they are the primary.
 
 import { join } from "node:path";
-import type { SecretView } from "#contract/secrets.ts";
-import type { ServiceDetailView } from "#contract/services.ts";
+import type { SecretView } from "#contract/access/secrets.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
 import { BINARY } from "../cluster.ts";
 import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
 import { type CommandResult, runCommand } from "../run-command.ts";

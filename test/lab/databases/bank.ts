@@ -1,8 +1,8 @@
 // Backs up databases on n1 while they move money, restores each backup on n2, and checks it there.
 
 import { expect } from "vitest";
-import type { SnapshotView } from "#contract/backups.ts";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { SnapshotView } from "#contract/volumes/backups.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import type { Lab } from "../lab.ts";
 import { runOrThrow } from "../run-command.ts";

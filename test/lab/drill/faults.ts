@@ -1,7 +1,7 @@
 // Defines the faults of the drill, and chooses five of them from a seed.
 
 import { join } from "node:path";
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
 import type { CoordinatorProcess } from "../cluster.ts";
 import type { Lab } from "../lab.ts";

@@ -4,7 +4,7 @@
 import { spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../cluster.ts";
 import { buildBinary } from "../global-setup.ts";
 import { DEMO_PLACE, Lab, placeFrom } from "../lab.ts";

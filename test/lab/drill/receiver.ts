@@ -2,7 +2,7 @@
 // the kind and subject of each reported problem to the second. Usage: bun receiver.ts MESSAGES PROBLEMS
 
 import { appendFileSync } from "node:fs";
-import type { ClusterProblem } from "#contract/status.ts";
+import type { ClusterProblem } from "#contract/monitoring/status.ts";
 
 type WebhookBody = {
   readonly timestamp: string;

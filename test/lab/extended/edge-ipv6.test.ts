@@ -2,7 +2,7 @@
 // only IPv6, and so has the device e6. The device e4 has only IPv4. The tests build on each other.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { invite, nodeView, untilCalled, untilReached } from "../edge-sites.ts";
 import { testLab } from "../lab.ts";

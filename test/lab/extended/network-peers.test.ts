@@ -4,9 +4,9 @@
 // published port, and record which container responded.
 
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { EndpointsView } from "#contract/services.ts";
-import type { EventView } from "#contract/system.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { EndpointsView } from "#contract/services/services.ts";
+import type { EventView } from "#contract/cluster/system.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { HostClient } from "../host-client.ts";
 import { testLab } from "../lab.ts";

@@ -2,7 +2,7 @@
 // uplink has 1 Mbit/s, a round trip of 300 ms and 2 % loss.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack, type ServiceText } from "../stack.ts";

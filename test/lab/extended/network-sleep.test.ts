@@ -3,8 +3,8 @@
 // has a time limit.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { ServiceDetailView } from "#contract/services.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { runOrThrow, runCommand } from "../run-command.ts";

@@ -1,7 +1,7 @@
 // Tests first certificates against Pebble: directly, and behind a proxy that redirects HTTP to HTTPS as Cloudflare does.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { CertificateView } from "#contract/ingress.ts";
+import type { CertificateView } from "#contract/network/ingress.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { gatewayTlsOf, type Pebble, pebbleDirectoryOf, startPebble } from "../pebble.ts";

@@ -2,7 +2,7 @@
 // preemption.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";

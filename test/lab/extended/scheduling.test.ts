@@ -2,9 +2,9 @@
 // rebalancing. The coordinator is killed during the drain and during the rebalance.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { ServiceDetailView, ServiceExplainView } from "#contract/services.ts";
-import type { RebalanceView, TaskView } from "#contract/tasks.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { ServiceDetailView, ServiceExplainView } from "#contract/services/services.ts";
+import type { RebalanceView, TaskView } from "#contract/services/tasks.ts";
 import { type Cluster, joinNodes, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";

@@ -3,8 +3,8 @@
 import { statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { UPLOAD_RESERVE_BYTES } from "#core/model/image.ts";
-import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { UPLOAD_RESERVE_BYTES } from "#core/model/services/image.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { classicFiles, digestOf, layerOf, tarOf } from "#test/images/archives.ts";
 import { diskOf } from "../host-disk.ts";
 import { testLab } from "../lab.ts";

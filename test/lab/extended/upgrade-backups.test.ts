@@ -1,7 +1,7 @@
 // Tests that the last release and this one restore each other's backups, and that only new ones claim one moment.
 
 import { afterAll, expect, test } from "vitest";
-import type { SnapshotView } from "#contract/backups.ts";
+import type { SnapshotView } from "#contract/volumes/backups.ts";
 import { BINARY, cleanLab } from "../cluster.ts";
 import { buildOldVersion } from "../old-version.ts";
 import { containers, lab, must, NODES, startOld, takeDown, versions } from "../upgrade-cluster.ts";

@@ -6,7 +6,7 @@ import { afterAll, expect, test } from "vitest";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
 import { buildOldVersion } from "../old-version.ts";
 import { containers, davit, lab, must, NODES, startOld, takeDown } from "../upgrade-cluster.ts";
-import type { TaskView } from "#contract/tasks.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
 
 afterAll(takeDown);
 

@@ -2,7 +2,7 @@
 // and a fixed number of downloads.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { UsageHistoryView, UsageView } from "#contract/usage.ts";
+import type { UsageHistoryView, UsageView } from "#contract/monitoring/usage.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";

@@ -4,7 +4,7 @@
 import { copyFileSync, mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import type { Cluster } from "../cluster.ts";
 import { testPlace } from "../lab.ts";
 import { LabStack } from "../stack.ts";

@@ -1,7 +1,7 @@
 // Tests programs without containers with cgroup v2, which users' hosts have and the other lab hosts lack.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { UsageView } from "#contract/usage.ts";
+import type { UsageView } from "#contract/monitoring/usage.ts";
 import type { Cluster } from "../cluster.ts";
 import { testPlace } from "../lab.ts";
 import { LabStack } from "../stack.ts";

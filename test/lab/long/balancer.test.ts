@@ -4,8 +4,8 @@
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { describeEntry, LoadClient } from "../load-client.ts";

@@ -1,7 +1,7 @@
 // Tests on real hosts that a file or folder without `:ro` is configuration until a task writes to it.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { ProjectFolder } from "../project-folder.ts";

@@ -4,10 +4,10 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { StatusView } from "#contract/status.ts";
-import type { RecoveryView } from "#contract/system.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { StatusView } from "#contract/monitoring/status.ts";
+import type { RecoveryView } from "#contract/cluster/system.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, CoordinatorProcess, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { buildOldVersion } from "../old-version.ts";

@@ -4,8 +4,8 @@
 import { Database } from "bun:sqlite";
 import { cpSync, rmSync } from "node:fs";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { ServiceDetailView } from "#contract/services.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
 import { type Cluster, CoordinatorProcess, joinNodes, sharedCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { runOrThrow } from "../run-command.ts";

@@ -2,7 +2,7 @@
 // of a container that has just stopped, and a volume on a host that does not answer. Each test builds on the previous one.
 
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { allowOnlySudoUser, openLaptop } from "../laptop.ts";

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { IngressOptions } from "#core/model/ingress.ts";
+import type { IngressOptions } from "#core/model/network/ingress.ts";
 import { planIdleClose, planDeregistration, planServers } from "#workers/agent/network/ingress/plan-servers.ts";
 import {
   DEFAULT_BACKEND_INPUT,
@@ -13,9 +13,9 @@ import {
   renderBackendBody,
   renderCounterPeers,
   renderServers,
-} from "#workers/agent/network/ingress/render-backend.ts";
+} from "#workers/agent/network/ingress/config/render-backend.ts";
 import { parseConnections, parseServers } from "#workers/agent/network/ingress/parse-runtime.ts";
-import type { ProxyServer } from "#workers/agent/network/ingress/proxy-config.ts";
+import type { ProxyServer } from "#workers/agent/network/ingress/config/proxy-config.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 

@@ -5,7 +5,7 @@ import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../laptop.ts";

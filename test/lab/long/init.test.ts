@@ -4,8 +4,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../laptop.ts";

@@ -4,9 +4,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { VolumeView } from "#contract/volumes.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { ProjectFolder } from "../project-folder.ts";

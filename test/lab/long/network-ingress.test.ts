@@ -4,9 +4,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { CertificateView, IngressRouteView, IngressStatsView } from "#contract/ingress.ts";
-import type { RolloutDetailView } from "#contract/rollouts.ts";
-import { type TrafficStats, NO_TRAFFIC } from "#core/model/traffic-stats.ts";
+import type { CertificateView, IngressRouteView, IngressStatsView } from "#contract/network/ingress.ts";
+import type { RolloutDetailView } from "#contract/services/rollouts.ts";
+import { type TrafficStats, NO_TRAFFIC } from "#core/model/network/traffic-stats.ts";
 import { findConfigErrorSource } from "#workers/agent/network/ingress/config-errors.ts";
 import { validateConfigCommand } from "#workers/agent/network/ingress/proxy-unit.ts";
 import { acmeServerOf, startAcmeServer } from "../acme-server.ts";

@@ -4,8 +4,8 @@
 // by default, 30 for a manual run.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { IngressRouteView } from "#contract/ingress.ts";
-import type { RolloutDetailView } from "#contract/rollouts.ts";
+import type { IngressRouteView } from "#contract/network/ingress.ts";
+import type { RolloutDetailView } from "#contract/services/rollouts.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { type CallResult, GrpcCaller } from "../grpc-caller.ts";
 import { testLab } from "../lab.ts";

@@ -6,9 +6,9 @@ import { connect as connectHttp2, createServer as createHttp2Server } from "node
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { constants, gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { IngressSpec, TrustedProxies } from "#core/model/ingress.ts";
+import type { IngressSpec, TrustedProxies } from "#core/model/network/ingress.ts";
 import { parseAccessLine } from "#workers/agent/network/ingress/access-log.ts";
-import { BUSY_WRITES_PER_SECOND } from "#workers/agent/network/ingress/render-second-pass.ts";
+import { BUSY_WRITES_PER_SECOND } from "#workers/agent/network/ingress/config/render-second-pass.ts";
 import { route, pemFor } from "#test/agent/ingress/controller-fixture.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";

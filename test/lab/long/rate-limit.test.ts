@@ -3,7 +3,7 @@
 
 import { existsSync } from "node:fs";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { type Laptop, openLaptop } from "../laptop.ts";

@@ -1,8 +1,8 @@
 // Tests on real hosts which services with local data start after a reboot without a coordinator.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { VolumeView } from "#contract/volumes.ts";
-import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";

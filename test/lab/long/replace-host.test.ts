@@ -3,10 +3,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { NodeView } from "#contract/nodes.ts";
-import type { StandbyView } from "#contract/standby.ts";
-import type { ClusterProblem, StatusView } from "#contract/status.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { onlyCommandIn } from "#test/remedies/commands.ts";
 import { BINARY, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";

@@ -2,7 +2,7 @@
 // replicas.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";

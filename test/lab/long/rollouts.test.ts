@@ -3,7 +3,7 @@
 // Docker.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { RolloutDetailView, RolloutView, VersionHistoryView } from "#contract/rollouts.ts";
+import type { RolloutDetailView, RolloutView, VersionHistoryView } from "#contract/services/rollouts.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { fetchTaskPage, LabStack, type ServiceText } from "../stack.ts";

@@ -2,7 +2,7 @@
 // host's death.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ClusterProblem, StatusView } from "#contract/status.ts";
+import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import { commandsIn } from "#test/remedies/commands.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";

@@ -1,14 +1,14 @@
 // Tests joining real bare hosts over SSH, including the failures that can occur during a join.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { DavitError } from "#core/model/errors.ts";
-import { uninstallFromHost } from "#ssh/bootstrap/remove-host.ts";
-import { hostKeyLine } from "#ssh/host-keys.ts";
-import { NodeLinks, type NodeTarget } from "#ssh/node-links.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { uninstallFromHost } from "#ssh/install/remove-host.ts";
+import { hostKeyLine } from "#ssh/keys/host-keys.ts";
+import { NodeLinks, type NodeTarget } from "#ssh/links/node-links.ts";
+import { asId } from "#core/base/ids.ts";
 import { makeKey, startRelay } from "#test/ssh/fake-host.ts";
 import { publicKeyLine } from "#test/ssh/public-key.ts";
-import { openNodeAsRoot, updateAgent } from "#ssh/bootstrap/update-agent.ts";
+import { openNodeAsRoot, updateAgent } from "#ssh/install/update-agent.ts";
 import {
   agentBinary,
   clusterKey,

@@ -2,8 +2,8 @@
 // one. The suite in test/lab/standby has every other failure, and measures the times.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { TokenCreated } from "#contract/access.ts";
-import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import type { TokenCreated } from "#contract/access/access.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { testLab } from "../lab.ts";
 import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
 import { containerIds, PairLoad } from "../pair-load.ts";

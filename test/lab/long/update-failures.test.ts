@@ -9,7 +9,7 @@ import { runCommand } from "../run-command.ts";
 import { pushTalker } from "../talker-image.ts";
 import { pushNotes, Site } from "../updates/site.ts";
 import { buildOldVersion } from "../old-version.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 
 const NEVER_LISTENS = { environment: { START_MS: "3600000" } };
 const ON_N1 = { deploy: { placement: { constraints: ["node.hostname == n1"] } } };

@@ -3,8 +3,8 @@
 
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { VolumeView } from "#contract/volumes.ts";
-import { quoteArgv } from "#ssh/quote.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { quoteArgv } from "#ssh/base/quote.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { condaProgram } from "../conda-programs.ts";
 import { testLab } from "../lab.ts";

@@ -2,7 +2,7 @@
 // its host is lost.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { LabStack } from "../stack.ts";

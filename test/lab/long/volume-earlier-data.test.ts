@@ -2,8 +2,8 @@
 // cluster takes over the hosts.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { SnapshotView } from "#contract/backups.ts";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { SnapshotView } from "#contract/volumes/backups.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { type Cluster, CoordinatorProcess, startCluster, waitUntil } from "../cluster.ts";
 import { condaProgram } from "../conda-programs.ts";
 import { testLab } from "../lab.ts";

@@ -1,7 +1,7 @@
 // Tests on real hosts what is left of a volume's backups after the loss of their host, and after the loss of all hosts.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ClusterProblem, StatusView } from "#contract/status.ts";
+import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import { onlyCommandIn } from "#test/remedies/commands.ts";
 import { type Cluster, CoordinatorProcess, joinNodes, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";

@@ -3,9 +3,9 @@
 
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import type { SnapshotView } from "#contract/backups.ts";
-import type { VolumeView } from "#contract/volumes.ts";
-import { quoteArgv } from "#ssh/quote.ts";
+import type { SnapshotView } from "#contract/volumes/backups.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
+import { quoteArgv } from "#ssh/base/quote.ts";
 import { BINARY, type Cluster, joinNodes, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { runOrThrow } from "../run-command.ts";

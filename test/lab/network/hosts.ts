@@ -3,8 +3,8 @@
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { asId } from "#core/model/ids.ts";
-import type { MeshNode, ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { MeshNode, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import type { Lab } from "../lab.ts";

@@ -3,7 +3,7 @@
 // `remove` removes the network setup, and `open ADDRESS` counts open connections.
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { DockerEngine } from "#workers/agent/engine/docker-engine.ts";
 import { createSystemClock } from "#system/clock.ts";
@@ -14,10 +14,10 @@ import { LinuxFirewallHost } from "#workers/agent/network/firewall/linux-host.ts
 import { LinuxBridgePorts } from "#workers/agent/network/firewall/linux-bridge-ports.ts";
 import { AntiSpoofing } from "#workers/agent/network/firewall/anti-spoofing.ts";
 import { BridgeRepair } from "#workers/agent/network/firewall/bridge-repair.ts";
-import { ensureMeshKey } from "#workers/agent/network/mesh-key.ts";
+import { ensureMeshKey } from "#workers/agent/network/mesh/mesh-key.ts";
 import { MeshController } from "#workers/agent/network/mesh/mesh-controller.ts";
 import { EndpointResolver, resolveHostName } from "#workers/agent/network/mesh/underlay.ts";
-import { runOnHost } from "#workers/agent/network/run-command.ts";
+import { runOnHost } from "#workers/agent/os/run-command.ts";
 
 const DIRECTORY = "/var/lib/davit-net";
 const POLL_INTERVAL_MS = 20;

@@ -1,8 +1,8 @@
 // Defines the services for the packet rule tests. They differ in their networks, their published ports and the nodes of
 // their tasks.
 
-import { asId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { asId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import { endpoint, inNetworks, service } from "#test/agent/firewall/views.ts";
 
 const NODES = [1, 2, 3] as const;

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { AGENT_BINARY } from "#ssh/paths.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
 import { BINARY } from "../cluster.ts";
 import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
 

@@ -2,8 +2,8 @@
 // for outages hold on an idle machine.
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { StandbyView } from "#contract/standby.ts";
-import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { joinNodes, waitUntil } from "../cluster.ts";
 import { fillDisk, freeDisk, freezeDisk, thawDisk } from "../host-disk.ts";
 import { testLab } from "../lab.ts";

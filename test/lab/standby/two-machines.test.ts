@@ -2,8 +2,8 @@
 // sleeping services, released clients and a restore. Each test builds on the previous one.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ServiceDetailView } from "#contract/services.ts";
-import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import type { ServiceDetailView } from "#contract/services/services.ts";
+import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { buildOldVersion } from "../old-version.ts";

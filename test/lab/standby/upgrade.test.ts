@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { INSTALLED_DATA_DIR } from "#ssh/paths.ts";
+import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
 import { BINARY, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { buildOldVersion } from "../old-version.ts";

@@ -3,7 +3,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { ServiceView } from "#contract/services.ts";
+import type { ServiceView } from "#contract/services/services.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { type DockerSocket, installDockerPrograms, serveDockerSocket } from "../docker-programs.ts";
 import { testLab } from "../lab.ts";

@@ -4,9 +4,9 @@
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { StandbyView } from "#contract/standby.ts";
-import type { ClusterProblem, StatusView } from "#contract/status.ts";
-import type { VolumeView } from "#contract/volumes.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
+import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
 import { type HostKind, testLab } from "../lab.ts";
 import { allowOnlySudoUser, type Laptop, openLaptop } from "../laptop.ts";

@@ -8,7 +8,7 @@ import { ProjectFolder } from "../project-folder.ts";
 import { pushProgram } from "../talker-image.ts";
 import { createProxySocket, MASTER } from "#workers/agent/network/ingress/proxy-socket.ts";
 import { parseSamples, parseWorkers } from "#workers/agent/network/ingress/parse-runtime.ts";
-import { isHoldBackend } from "#workers/agent/network/ingress/hold.ts";
+import { isHoldBackend } from "#workers/agent/network/ingress/config/hold.ts";
 
 const REQUESTS_PER_SECOND = 20;
 

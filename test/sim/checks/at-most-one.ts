@@ -3,7 +3,7 @@
 // a working agent could have stopped. A replacement is placed only after the old task's end is saved or reported by its
 // node, and has a higher fencing token. No task uses a volume while a task with a lease still uses its old data.
 
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Change, Task, TaskStatus } from "#core/model/records.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { Commit } from "#ports/store.ts";

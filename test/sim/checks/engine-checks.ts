@@ -3,7 +3,7 @@
 // overcommitted, and a volume's data is on one host only.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Host } from "../world/host.ts";

@@ -1,6 +1,6 @@
 // Checks invariant S20 for engines: a task is replaced only after its engine has been down for its `replace_after`.
 
-import type { NodeId } from "#core/model/ids.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { NodeStatus, Task } from "#core/model/records.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import { isEngineDown } from "./node-gone.ts";

@@ -2,8 +2,8 @@
 // epoch, and epochs increase. S2: an agent accepts only one chain of coordinators, and its data never goes back. S5:
 // acknowledged changes are on disk, and no agent has uncommitted data.
 
-import type { DocumentVersion } from "#core/model/document-version.ts";
-import type { Epoch, EpochHistory } from "#core/model/lease.ts";
+import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Change } from "#core/model/records.ts";
 import type { Commit } from "#ports/store.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";

@@ -2,7 +2,7 @@
 // rewording cannot switch it off.
 
 import { PLANNER_BUGS } from "#coordinator/scheduler/scheduler-controller.ts";
-import { BROKEN_INVARIANT } from "#core/model/invariant.ts";
+import { BROKEN_INVARIANT } from "#core/base/invariant.ts";
 import type { Journal } from "../kernel/journal.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

@@ -2,9 +2,9 @@
 // or a drain that another node can absorb, the old task stops only when the new one is healthy. S9: moves respect the
 // update parallelism. S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
 
-import { hasTerminated, isOnShuttingDownNode } from "#core/facts/tasks.ts";
+import { hasTerminated, isOnShuttingDownNode } from "#core/facts/services/tasks.ts";
 import type { Change, Node, Service, Task } from "#core/model/records.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChange, copyState, type MutableState, versionKey } from "#core/model/world.ts";
 import type { Commit } from "#ports/store.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";

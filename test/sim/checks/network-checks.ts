@@ -3,7 +3,7 @@
 // state nodes route only to working tasks. A node also drops a dead task soon after the task's node detects that or
 // falls silent, even without a coordinator, provided that the two nodes are connected.
 
-import { hasReleasedResources } from "#core/facts/tasks.ts";
+import { hasReleasedResources } from "#core/facts/services/tasks.ts";
 import type { Commit } from "#ports/store.ts";
 import { TEST_CONNECTION_INTERVAL_MS } from "#workers/agent/peers/health-publisher.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";

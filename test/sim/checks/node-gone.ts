@@ -1,6 +1,6 @@
 // Decides whether a node or task counts as gone, for the checks of plans and moves.
 
-import type { NodeId } from "#core/model/ids.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Task } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";

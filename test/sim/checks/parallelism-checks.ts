@@ -3,7 +3,7 @@
 // worked, all slots may change at once.
 
 import type { Service, Task } from "#core/model/records.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import type { MutableState } from "#core/model/world.ts";
 import { areAllOldTasksBroken, awaitsStartOrder, isOldTask } from "#test/fakes/preparation.ts";
 import { hasFailed, isFinished, nameOf, type Slot } from "./slot-facts.ts";

@@ -2,10 +2,10 @@
 // tasks when too few would remain. S9: it respects the parallelism. S11: a failed version starts no tasks, and a
 // rollback is not rolled back. S12, S13: no task is placed where it does not fit or is not allowed.
 
-import { asId, type NodeId } from "#core/model/ids.ts";
+import { asId, type NodeId } from "#core/base/ids.ts";
 import type { Change, Service, Task } from "#core/model/records.ts";
-import type { Rollout } from "#core/model/rollout.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { applyChange, copyState, type MutableState, type State, versionKey } from "#core/model/world.ts";
 import type { Commit } from "#ports/store.ts";
 import { predecessorOnSameNode, reservedCpus } from "#test/fakes/preparation.ts";

@@ -1,7 +1,7 @@
 // Provides queries about a service's tasks and slots that several checks share.
 
 import type { Task } from "#core/model/records.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 

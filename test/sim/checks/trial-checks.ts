@@ -4,8 +4,8 @@
 // counting pauses.
 
 import type { NodeStatus, Service, Task, TaskStatus } from "#core/model/records.ts";
-import type { Rollout } from "#core/model/rollout.ts";
-import type { UpdateStrategy } from "#core/model/update-policy.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
+import type { UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

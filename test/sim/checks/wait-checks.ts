@@ -1,11 +1,11 @@
 // Checks invariant L6: a waiting task is placed soon after a node has room for it, even during faults. The check does
 // not use the planner's filters, so it covers only tasks that need nothing but CPUs and labels.
 
-import { leaseMsOf } from "#core/facts/sites.ts";
-import { hasTerminated } from "#core/facts/tasks.ts";
+import { leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { hasTerminated } from "#core/facts/services/tasks.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import type { Node, NodeStatus, Task } from "#core/model/records.ts";
-import type { TaskTemplate } from "#core/model/service-spec.ts";
+import type { TaskTemplate } from "#core/model/services/service-spec.ts";
 import { type State, versionKey } from "#core/model/world.ts";
 import type { DeadlineRule } from "./deadline-check.ts";
 import { isEngineDown } from "./node-gone.ts";

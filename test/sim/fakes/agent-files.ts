@@ -1,8 +1,8 @@
 // Simulates an agent's disk, on which writes take time. If the process dies during a write, the file has either the old
 // or the new text, because the real agent writes by atomic rename. Files on tmpfs are lost at a reboot.
 
-import { STATE_DIR } from "#ssh/paths.ts";
-import type { AgentDisk } from "#workers/agent/state/disk.ts";
+import { STATE_DIR } from "#ssh/base/paths.ts";
+import type { AgentDisk } from "#workers/agent/os/disk.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 

@@ -5,7 +5,7 @@
 import type { AgentFrame, CoordinatorFrame, Frame } from "#core/protocol/frames.ts";
 import { MAX_QUEUED_BYTES } from "#core/protocol/frames.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { ControlStream } from "#ports/node-session.ts";
 import type { AgentStream } from "#workers/agent/session/shared.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
@@ -319,7 +319,7 @@ export class Connection {
 }
 
 /**
- * Applies the limit of src/ssh/frame-stream.ts: apart from the frame being written, one large frame may wait along with
+ * Applies the limit of src/ssh/links/frame-stream.ts: apart from the frame being written, one large frame may wait along with
  * the small ones.
  */
 function exceedsQueueLimit([_written, ...waiting]: readonly Uint8Array[]): boolean {

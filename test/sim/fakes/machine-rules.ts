@@ -1,11 +1,11 @@
 // Simulates the routing rules in a machine's kernel. A change takes time and sometimes fails, as on hosts where other
 // programs also change rules. The rules survive an agent restart, but not a power loss.
 
-import type { EndpointState } from "#core/model/routes.ts";
+import type { EndpointState } from "#core/model/network/routes.ts";
 import type { NetworkController } from "#ports/node-network.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
-import { proxyConfig } from "#workers/agent/network/ingress/proxy-config.ts";
+import { proxyConfig } from "#workers/agent/network/ingress/config/proxy-config.ts";
 
 /** A real kernel needs about this long for a small rule change. */
 const APPLY_MS = 15;

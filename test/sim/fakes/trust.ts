@@ -1,7 +1,7 @@
 // Fakes signatures without cryptography: a token contains the ID of the key that signed it. The real code on both sides
 // still checks the token's claims.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { IssuerKey } from "#core/model/records.ts";
 import type { Hasher } from "#ports/hasher.ts";
 import type { Claims, Signer, Verifier } from "#ports/signer.ts";

@@ -2,7 +2,7 @@
 // the agent's deadlines, freezes each cgroup whose deadline has passed, and kills its containers. It needs neither agent
 // nor engine.
 
-import { asId, type TaskId } from "#core/model/ids.ts";
+import { asId, type TaskId } from "#core/base/ids.ts";
 import { parseDeadlines } from "#workers/agent/fence/deadlines.ts";
 import { WATCHDOG_FILES } from "#workers/agent/fence/units.ts";
 import { FakeWatchdog } from "#test/fakes/fake-watchdog.ts";

@@ -2,7 +2,7 @@
 // reads a heap snapshot, so it needs no list of things that may grow, and it sees private fields, timers, listeners and
 // waiting promises. It cannot see numbers in an array, nor memory outside the JavaScript heap.
 
-import { compareBy } from "#core/model/compare.ts";
+import { compareBy } from "#core/base/compare.ts";
 import { livingCollections } from "./collections.ts";
 
 export type Holding = { objects: number; bytes: number };

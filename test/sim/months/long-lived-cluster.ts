@@ -3,7 +3,7 @@
 
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { type Command, withAudit } from "#core/commands/command.ts";
+import { type Command, withAudit } from "#core/commands/base/command.ts";
 import { guarded } from "#core/confinement/guard.ts";
 import type { Commit } from "#ports/store.ts";
 import { reportLoggedBugs } from "../checks/logged-bugs.ts";

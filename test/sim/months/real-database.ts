@@ -2,7 +2,7 @@
 // and the tables and files can be measured.
 
 import { mkdirSync } from "node:fs";
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { Change } from "#core/model/records.ts";
 import { RECORD_KINDS, type State } from "#core/model/world.ts";
 import type { Commit } from "#ports/store.ts";

@@ -1,7 +1,7 @@
 // Simulates each failure that the manual lists for a cluster with a standby coordinator, under continuous writes.
 
 import { describe, expect, test } from "vitest";
-import { clusterOf } from "#core/facts/nodes.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import { Scenario } from "./scenario.ts";
 
 const TAKEOVER = "sudo davit takeover";

@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { StoredImage } from "#core/model/image.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { StoredImage } from "#core/model/services/image.ts";
 import { DATA_PART_CHARS } from "#core/pair/messages.ts";
 import { snapshotOf } from "../fakes/sim-member-store.ts";
 import { SIM_SCHEMA } from "../fakes/sim-store.ts";

@@ -4,12 +4,12 @@
 // on stdout.
 
 import { createServer, type Socket } from "node:net";
-import { canonicalJson } from "#core/model/canonical.ts";
-import type { DocumentVersion } from "#core/model/document-version.ts";
-import type { Routes } from "#core/model/routes.ts";
+import { canonicalJson } from "#core/base/canonical.ts";
+import type { DocumentVersion } from "#core/model/nodes/document-version.ts";
+import type { Routes } from "#core/model/network/routes.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { TaskAssignment, AssignmentsDelta } from "#core/model/assignments.ts";
-import { HEARTBEAT_INTERVAL_MS } from "#core/model/lease.ts";
+import { HEARTBEAT_INTERVAL_MS } from "#core/model/nodes/lease.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import {
   type AgentFrame,

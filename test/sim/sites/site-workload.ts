@@ -1,9 +1,9 @@
 // Defines what only happens in a cluster with sites: faults of uplinks and gateways, commands about gateways and leases,
 // and services that ask for edge nodes.
 
-import { updateNode } from "#core/commands/nodes.ts";
-import { gatewaysOf } from "#core/facts/sites.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
+import { gatewaysOf } from "#core/facts/nodes/sites.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import type { State } from "#core/model/world.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { type Fault, fault } from "../workload/faults.ts";

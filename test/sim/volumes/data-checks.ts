@@ -7,8 +7,8 @@
 // D3: a backup never pushes out one with writes that it lacks.
 // D5: a move, an import or a restore is not tried again after its third failure.
 
-import { parseStagingName } from "#core/model/staging-volume.ts";
-import type { VolumeTransfer } from "#core/model/volume-transfer.ts";
+import { parseStagingName } from "#core/model/volumes/staging-volume.ts";
+import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { Commit } from "#ports/store.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";

@@ -1,12 +1,12 @@
 // Acts as a user who reads davit's hints and runs the commands that they name, best first. If a service stays down, the
 // hints do not lead out of its state.
 
-import { taskUnavailableVolumeHint } from "#api/data-hint.ts";
-import { volumeView } from "#api/volumes/volume-views.ts";
-import { updateNode } from "#core/commands/nodes.ts";
-import { startService } from "#core/commands/stop-start.ts";
-import { volumeReplicaOf } from "#core/facts/volume-replicas.ts";
-import { transferOf } from "#core/facts/volume-transfers.ts";
+import { taskUnavailableVolumeHint } from "#api/views/diagnosis/data-hint.ts";
+import { volumeView } from "#api/views/volumes/volume-views.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
+import { startService } from "#core/commands/services/stop-start.ts";
+import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
+import { transferOf } from "#core/facts/volumes/volume-transfers.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";

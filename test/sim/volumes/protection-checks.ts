@@ -6,18 +6,18 @@
 // D8: the advice for a volume that is gone names its second copy before an empty volume.
 // D9: a move that waits for a lost target delays neither backups nor the second copy.
 
-import { volumeView } from "#api/volumes/volume-views.ts";
-import { backupReadiness } from "#core/commands/volumes/due-backups.ts";
+import { volumeView } from "#api/views/volumes/volume-views.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
 import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
 import { nextTransferAction } from "#core/commands/volumes/transfer-stages.ts";
 import { backupRecordOf } from "#core/backups/volume-backups.ts";
-import { volumeReplicaOf } from "#core/facts/volume-replicas.ts";
-import { asId, type VolumeId } from "#core/model/ids.ts";
+import { volumeReplicaOf } from "#core/facts/volumes/volume-replicas.ts";
+import { asId, type VolumeId } from "#core/base/ids.ts";
 import { copyState, type World } from "#core/model/world.ts";
 import { hasBackupOrReplica, hasSameBackupAndReplica } from "#core/commands/volumes/volume-settings.ts";
 import type { Volume } from "#core/model/records.ts";
-import type { VolumeReplica } from "#core/model/volume-replica.ts";
-import type { VolumeTransfer } from "#core/model/volume-transfer.ts";
+import type { VolumeReplica } from "#core/model/volumes/volume-replica.ts";
+import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import { volumeProblems } from "#core/problems/volumes.ts";
 import type { Commit } from "#ports/store.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
@@ -27,7 +27,7 @@ import { BaseObserver } from "../world/simulation.ts";
 import { verbsOf } from "./follow-advice.ts";
 import { FULL_DISK_ERROR } from "./volume-clients.ts";
 import type { VolumeModel } from "./volume-model.ts";
-import { isDataMissing } from "#core/facts/copies.ts";
+import { isDataMissing } from "#core/facts/volumes/copies.ts";
 
 export class ProtectionChecks extends BaseObserver {
   readonly #findings: ViolationRecorder;

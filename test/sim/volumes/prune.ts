@@ -1,8 +1,8 @@
 // Runs `davit volume prune` with the command line's selection and the API's guard. Only a volume's name or `--force`
 // allows it to delete writes that the current data lacks (D1).
 
-import { dataFacts, withCheck } from "#api/volumes/deletion-guard.ts";
-import type { VolumeSizeView } from "#contract/volumes.ts";
+import { dataFacts, withCheck } from "#api/handlers/volumes/deletion-guard.ts";
+import type { VolumeSizeView } from "#contract/volumes/volumes.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
 import type { Volume } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
@@ -11,7 +11,7 @@ import { copyRisks } from "#core/volumes/data-risk.ts";
 import { riskAcceptedByPrune, selectForPrune } from "#core/volumes/prune-selection.ts";
 import type { Host } from "../world/host.ts";
 import type { DataOperator, DataOperatorInput } from "./data-operator.ts";
-import { copyOn, nodesWith } from "#core/facts/copies.ts";
+import { copyOn, nodesWith } from "#core/facts/volumes/copies.ts";
 
 type PruneArguments = { readonly names: readonly string[]; readonly force: boolean };
 

@@ -1,12 +1,12 @@
 // Runs one simulation of volumes from a seed: a small cluster with all volume controllers, a user who works with data,
 // and random faults. After the faults, the user follows davit's advice, and all services must run again (D4).
 
-import { volumeView } from "#api/volumes/volume-views.ts";
-import { commandContextFactory } from "#coordinator/command-context.ts";
+import { volumeView } from "#api/views/volumes/volume-views.ts";
+import { commandContextFactory } from "#coordinator/base/command-context.ts";
 import { createVolumeControllers } from "#coordinator/volumes/volume-controllers.ts";
-import { mountsVolume } from "#core/facts/volume-users.ts";
-import type { StackSpec } from "#core/model/service-spec.ts";
-import { parseStagingName } from "#core/model/staging-volume.ts";
+import { mountsVolume } from "#core/facts/volumes/volume-users.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { parseStagingName } from "#core/model/volumes/staging-volume.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { OldWriterCheck } from "../checks/at-most-one.ts";
 import { reportLoggedBugs } from "../checks/logged-bugs.ts";

@@ -2,11 +2,11 @@
 // and may fail after it has had its effect.
 
 import type { VolumeClients, VolumeControllers } from "#coordinator/volumes/volume-controllers.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { VolumeId } from "#core/model/ids.ts";
-import { BROKEN_INVARIANT } from "#core/model/invariant.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { VolumeId } from "#core/base/ids.ts";
+import { BROKEN_INVARIANT } from "#core/base/invariant.ts";
 import type { Node } from "#core/model/records.ts";
-import { parseStagingName, stagingName } from "#core/model/staging-volume.ts";
+import { parseStagingName, stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { VolumeNode } from "#test/fakes/volume-node.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Cluster } from "../world/cluster.ts";

@@ -1,8 +1,8 @@
 // Generates random jobs that run on a schedule in various time zones, after other jobs, or at each deploy. Their
 // programs succeed, fail, fail sometimes, or hang.
 
-import type { JobSchedule, JobSpec } from "#core/model/job.ts";
-import type { ServiceMode, ServiceSpec } from "#core/model/service-spec.ts";
+import type { JobSchedule, JobSpec } from "#core/model/services/job.ts";
+import type { ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { template, UPDATE } from "#test/fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";

@@ -1,6 +1,6 @@
 // Defines the faults and commands that only a pair has. All other faults hit either member, and often the witness.
 
-import { invariant } from "#core/model/invariant.ts";
+import { invariant } from "#core/base/invariant.ts";
 import { GOOD_DISK } from "../fakes/agent-files.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { CoordinatorMachine } from "../world/coordinator-machine.ts";

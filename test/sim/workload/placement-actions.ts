@@ -1,11 +1,11 @@
 // Generates user actions that change the placement or size of tasks without a new image: restarts, rebalances, new
 // limits, generic resources and drains with a deadline.
 
-import type { Command } from "#core/commands/command.ts";
-import { updateNode } from "#core/commands/nodes.ts";
-import { rebalance } from "#core/commands/rebalance.ts";
-import { restartService } from "#core/commands/services.ts";
-import type { ServiceSpec, StackSpec } from "#core/model/service-spec.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { updateNode } from "#core/commands/nodes/nodes.ts";
+import { rebalance } from "#core/commands/services/rebalance.ts";
+import { restartService } from "#core/commands/services/services.ts";
+import type { ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";

@@ -1,10 +1,10 @@
 // Generates random canary and blue-green policies, and user requests to running rollouts, including badly timed ones.
 
-import type { Command } from "#core/commands/command.ts";
-import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "#core/commands/rollouts.ts";
-import type { Rollout } from "#core/model/rollout.ts";
-import type { ServiceMode, TaskTemplate } from "#core/model/service-spec.ts";
-import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "#core/commands/services/rollouts.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
+import type { ServiceMode, TaskTemplate } from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
 import type { State } from "#core/model/world.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 

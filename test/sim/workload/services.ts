@@ -1,8 +1,8 @@
 // Generates random services that cover every setting which affects the planner or the agent. Their programs work, fail
 // or hang.
 
-import type { StackSpec, ServiceMode, ServiceSpec, TaskTemplate } from "#core/model/service-spec.ts";
-import { type UpdatePolicy, DEFAULT_UPDATE_POLICY } from "#core/model/update-policy.ts";
+import type { StackSpec, ServiceMode, ServiceSpec, TaskTemplate } from "#core/model/services/service-spec.ts";
+import { type UpdatePolicy, DEFAULT_UPDATE_POLICY } from "#core/model/services/update-policy.ts";
 import { stackOf } from "#test/fakes/stacks.ts";
 import { template } from "#test/fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";

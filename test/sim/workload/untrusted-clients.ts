@@ -2,8 +2,8 @@
 // key. S18: no agent accepts them. Also starts a stale coordinator from an old copy of the data. S2: agents refuse it.
 
 import type { AgentFrame, CoordinatorFrame, OpenFrame } from "#core/protocol/frames.ts";
-import type { Epoch } from "#core/model/lease.ts";
-import { reconnectDelayMs } from "#ssh/reconnect.ts";
+import type { Epoch } from "#core/model/nodes/lease.ts";
+import { reconnectDelayMs } from "#ssh/links/reconnect.ts";
 import type { AgentStream } from "#workers/agent/session/shared.ts";
 import type { ViolationRecorder } from "../checks/violation.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";

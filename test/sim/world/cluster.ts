@@ -1,10 +1,10 @@
 // Builds a simulated cluster in virtual time: one coordinator machine or a pair of them, and hosts that have already joined.
 
 import { FIRST_PROTOCOL } from "#core/model/features.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import type { Change } from "#core/model/records.ts";
-import { parseCidr } from "#core/model/ip-address.ts";
-import { meshAddress, nextSubnet } from "#core/model/subnets.ts";
+import { parseCidr } from "#core/base/ip-address.ts";
+import { meshAddress, nextSubnet } from "#core/model/network/subnets.ts";
 import { applyChanges, type State } from "#core/model/world.ts";
 import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
 import { buildMeshSection } from "#core/routes/cluster-routes.ts";

@@ -1,18 +1,18 @@
 // Simulates the coordinator's machine, which runs the real coordinator on a fake store, clock and network. The
 // coordinator can be killed, lose power and be restarted. In a pair there are two such machines (see pair.ts).
 
-import { assembleCoordinator, initializeState } from "#coordinator/assemble.ts";
-import type { CommitQueue } from "#coordinator/commit-queue.ts";
+import { assembleCoordinator, initializeState } from "#coordinator/control/assemble.ts";
+import type { CommitQueue } from "#coordinator/base/commit-queue.ts";
 import type { Controller, ControllerContext } from "#coordinator/controllers/controller.ts";
 import { ControllerRunner } from "#coordinator/controllers/runner.ts";
 import type { AgentAuth } from "#coordinator/keys/trust.ts";
-import type { Coordinator } from "#coordinator/coordinator.ts";
+import type { Coordinator } from "#coordinator/control/coordinator.ts";
 import { PairMember } from "#coordinator/pair/member.ts";
-import type { Command, CommandContext } from "#core/commands/command.ts";
-import { gatewaysOf, leaseMsOf } from "#core/facts/sites.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/model/ids.ts";
-import type { EpochHistory } from "#core/model/lease.ts";
+import type { Command, CommandContext } from "#core/commands/base/command.ts";
+import { gatewaysOf, leaseMsOf } from "#core/facts/nodes/sites.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { ID_BYTES, idFromBytes, idSourceFrom } from "#core/base/ids.ts";
+import type { EpochHistory } from "#core/model/nodes/lease.ts";
 import type { IssuerKey, Node } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { AgentDialer, ControlStream } from "#ports/node-session.ts";

@@ -1,11 +1,11 @@
 // Simulates a host with its clocks, files and containers, and runs the real agent on it. The host can lose power,
 // reboot and be suspended. A killed agent is restarted, as systemd would do.
 
-import type { NodeId } from "#core/model/ids.ts";
+import type { NodeId } from "#core/base/ids.ts";
 import type { Node, NodeStatus } from "#core/model/records.ts";
-import type { ResourceAmounts } from "#core/model/service-spec.ts";
-import { AgentCore } from "#workers/agent/agent-core.ts";
-import type { AgentPorts } from "#workers/agent/agent-ports.ts";
+import type { ResourceAmounts } from "#core/model/services/service-spec.ts";
+import { AgentCore } from "#workers/agent/control/agent-core.ts";
+import type { AgentPorts } from "#workers/agent/control/agent-ports.ts";
 import { bridgeOptions } from "#workers/agent/engine/bridge-options.ts";
 import type { AgentStream } from "#workers/agent/session/shared.ts";
 import type { HostResources } from "#workers/agent/host/resource-pressure.ts";

@@ -2,8 +2,8 @@
 // images, and observers.
 
 import type { Commit } from "#ports/store.ts";
-import type { Epoch, EpochHistory } from "#core/model/lease.ts";
-import { asId, type ClusterId, type NodeId } from "#core/model/ids.ts";
+import type { Epoch, EpochHistory } from "#core/model/nodes/lease.ts";
+import { asId, type ClusterId, type NodeId } from "#core/base/ids.ts";
 import type { AgentFrame, CoordinatorFrame } from "#core/protocol/frames.ts";
 import type { State } from "#core/model/world.ts";
 import type { PeerListener } from "../fakes/peer-links.ts";

@@ -1,7 +1,7 @@
 // Runs the script that compares a volume's files with an earlier time, on real files.
 
 import { expect, onTestFinished, test } from "vitest";
-import { filesSince } from "#ssh/volumes/host-volumes.ts";
+import { filesSince } from "#ssh/host-data/host-volumes.ts";
 import { localHosts, LocalNode } from "#test/coordinator/volumes/local-hosts.ts";
 
 test("a volume's files are compared with an earlier time, and a volume that cannot be read is an error", async () => {

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import type { ExecResult, HostCommands } from "#ports/host-shell.ts";
-import { continuedOldCopies, deleteVolume, listVolumes, volumeSizes } from "#ssh/volumes/host-volumes.ts";
+import { continuedOldCopies, deleteVolume, listVolumes, volumeSizes } from "#ssh/host-data/host-volumes.ts";
 
 /**
  * A fake engine. `volumes` maps each volume to the cluster that created it, and `holders` maps volumes to the

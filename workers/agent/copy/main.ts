@@ -4,7 +4,7 @@
 
 import { readFileSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { ContainerFile, toBytes } from "./container-files.ts";
 import { decompressed } from "./decompress.ts";
 import { pack } from "./pack.ts";

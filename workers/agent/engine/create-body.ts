@@ -2,7 +2,7 @@
 // support: it would silently ignore them, so they must be rejected first. Docker's own restart policy is always off,
 // and an init process is added only on request. Has no side effects, so tests see exactly what is sent.
 
-import { invariant } from "#core/model/invariant.ts";
+import { invariant } from "#core/base/invariant.ts";
 import type {
   BindMount,
   ConfigMount,
@@ -11,8 +11,8 @@ import type {
   SecretMount,
   TmpfsMount,
   VolumeMount,
-} from "#core/model/mounts.ts";
-import type { ContainerSpec, HealthTimingField, ResourceSpec } from "#core/model/service-spec.ts";
+} from "#core/model/services/mounts.ts";
+import type { ContainerSpec, HealthTimingField, ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { HostPathsByTarget, ContainerRequest } from "#ports/container-engine.ts";
 import { adaptToEngine, type EngineTraits, omitUndefined, runtimeConfig } from "./runtime-config.ts";

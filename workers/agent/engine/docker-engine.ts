@@ -1,8 +1,8 @@
 // Implements the ContainerEngine interface with Docker's HTTP API on its Unix socket. Each method makes one or two API
 // calls and contains no scheduling logic.
 
-import { splitDigest, withTag } from "#core/model/image.ts";
-import type { ResourceSpec } from "#core/model/service-spec.ts";
+import { splitDigest, withTag } from "#core/model/services/image.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import {
   type AttachRequest,

@@ -3,7 +3,7 @@
 
 import { request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
-import { optionalField } from "#core/model/optional-field.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { EngineError, type ExecRequest, type ExecSession } from "#ports/container-engine.ts";
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";

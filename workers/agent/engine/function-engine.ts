@@ -12,9 +12,9 @@ import {
   RUNTIME_PATH,
   RUNTIME_SUBCOMMAND,
   RUNTIME_VARIABLES,
-} from "#core/model/function.ts";
-import type { BindMount } from "#core/model/mounts.ts";
-import type { ContainerSpec } from "#core/model/service-spec.ts";
+} from "#core/model/functions/function.ts";
+import type { BindMount } from "#core/model/services/mounts.ts";
+import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import {
   type ContainerRequest,
   type DownloadProgress,
@@ -22,14 +22,14 @@ import {
   type HostPathsByTarget,
   type RegistryLogin,
 } from "#ports/container-engine.ts";
-import type { RunHostCommand } from "../network/run-command.ts";
-import { isEmptyFolder } from "../state/disk.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
+import { isEmptyFolder } from "../os/disk.ts";
 import { DockerEngine } from "./docker-engine.ts";
 import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
 import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
-import { isProgram } from "#core/model/program.ts";
+import { isProgram } from "#core/model/services/program.ts";
 
 const NOBODY = 65_534;
 /** The libraries that prebuilt native addons expect on every Linux. They are in the same folder as the C library. */

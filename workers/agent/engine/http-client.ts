@@ -2,7 +2,7 @@
 // EngineError. It does not retry.
 
 import { EngineError, type EngineErrorKind } from "#ports/container-engine.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 
 /** The newest API version that this client was written for, and the oldest that it supports (Docker 20.10). */
 const NEWEST_API = [1, 53] as const;

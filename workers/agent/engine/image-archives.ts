@@ -1,6 +1,6 @@
 // Imports and exports images as tar archives, like `docker load` and `docker save`.
 
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import { bodyOf, type EngineHttp } from "./http-client.ts";
 import { parseProgressOrThrow, readJsonLines } from "./streams.ts";

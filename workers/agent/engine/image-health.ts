@@ -1,7 +1,7 @@
 // Keeps the HEALTHCHECK of an image from running more often than a Compose file could ask for. Docker runs each check
 // outside the container's CPU limit, so an image could otherwise keep the node's Docker busy. Pure.
 
-import { MIN_HEALTH_DURATION_MS } from "#contract/constants.ts";
+import { MIN_HEALTH_DURATION_MS } from "#contract/base/constants.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { EngineImage } from "#ports/container-engine.ts";
 

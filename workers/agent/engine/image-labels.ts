@@ -3,7 +3,7 @@
 // port. Docker cannot remove an inherited label, so the agent overwrites the label with an empty value. When the agent
 // reads labels, it ignores empty `davit.` labels.
 
-import type { Labels } from "#core/model/service-spec.ts";
+import type { Labels } from "#core/model/services/service-spec.ts";
 
 const PREFIX = "davit.";
 

@@ -1,7 +1,7 @@
 // Parses image references into repository and tag, and builds the authentication header for Docker's pull
 // API.
 
-import { registryOf } from "#core/model/registry-key.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
 import type { RegistryLogin } from "#ports/container-engine.ts";
 
 /**

@@ -5,10 +5,15 @@
 import { readdir } from "node:fs/promises";
 import { posix } from "node:path";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
-import { IMAGE_VOLUME_PREFIX, isImageVolumeName, MAX_IMAGE_VOLUMES, type VolumeMount } from "#core/model/mounts.ts";
+import {
+  IMAGE_VOLUME_PREFIX,
+  isImageVolumeName,
+  MAX_IMAGE_VOLUMES,
+  type VolumeMount,
+} from "#core/model/services/mounts.ts";
 import { type ContainerRequest, EngineError } from "#ports/container-engine.ts";
 import type { ContainerInspectJson } from "./wire.ts";
-import { hasValidHistoryFile } from "../volumes/has-history.ts";
+import { hasValidHistoryFile } from "../volumes/store/has-history.ts";
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
 

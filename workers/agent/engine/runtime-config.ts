@@ -1,7 +1,7 @@
 // Maps a container's runtime options to the fields of Docker's HostConfig, so that they mean the same on all versions.
 
-import type { BlockIoLimits, DeviceRate, DeviceRequest } from "#contract/container.ts";
-import type { ContainerSpec, RuntimeOptions } from "#core/model/service-spec.ts";
+import type { BlockIoLimits, DeviceRate, DeviceRequest } from "#contract/services/container.ts";
+import type { ContainerSpec, RuntimeOptions } from "#core/model/services/service-spec.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 

@@ -4,7 +4,7 @@
 
 import { existsSync } from "node:fs";
 import { type HostPathsByTarget, EngineError } from "#ports/container-engine.ts";
-import type { RunHostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 
 /** Returns whether SELinux is enabled and its policy confines containers. */
 export function selinuxConfinesContainers(): boolean {

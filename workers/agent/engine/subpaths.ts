@@ -4,7 +4,7 @@
 import { constants } from "node:fs";
 import { lstat, mkdir, open } from "node:fs/promises";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { Mount } from "#core/model/mounts.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
 import { EngineError } from "#ports/container-engine.ts";
 
 /** The whole volume is mounted below this path too. Otherwise Docker would take it for unused, and might prune it. */

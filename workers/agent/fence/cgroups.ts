@@ -5,7 +5,7 @@
 
 import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readdir, readFile, rmdir } from "node:fs/promises";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 const PARENT_SLICE = "system.slice";
 const SLICE_PATTERN = /^system-davit_([0-9a-z]+)\.slice$/;

@@ -4,13 +4,13 @@
 // container exists, and removes the cgroup afterwards.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { NodeStatus } from "#core/model/records.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { AgentDisk } from "../state/disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import { formatDeadlines, nextDeadlines, parseDeadlines } from "./deadlines.ts";
 import { WATCHDOG_FILES } from "./units.ts";
 

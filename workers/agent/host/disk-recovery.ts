@@ -1,11 +1,11 @@
 // Recovers from a full disk once there is free space again. It starts Docker if its systemd unit has failed, and
 // recreates the files with which the agent reserves disk space.
 
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
-import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
+import { type RunHostCommand, runOrThrow } from "../os/run-command.ts";
 import type { DiskReserve } from "#disk/reserve.ts";
 import type { HostResources } from "./resource-pressure.ts";
 

@@ -2,7 +2,7 @@
 // its name is needed.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
-import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/facts/ports.ts";
+import { parsePort, type HostPortBinding, findConflictingBinding } from "#core/facts/network/ports.ts";
 import type { Listener } from "#core/model/records.ts";
 import { tryRead } from "#disk/read-file.ts";
 

@@ -6,7 +6,7 @@
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { RunHostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 
 const DELAY_MS = 1_000;
 /** systemd refuses the scope if one of the processes has just exited. */

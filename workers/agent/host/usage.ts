@@ -3,7 +3,7 @@
 // omitted, because a container may exit at any moment.
 
 import { existsSync } from "node:fs";
-import type { Counters } from "#core/model/usage-counters.ts";
+import type { Counters } from "#core/model/nodes/usage-counters.ts";
 import { readTextOrEmpty } from "#disk/read-file.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
 import { cpuTimes, memoryUsedBytes } from "./proc.ts";

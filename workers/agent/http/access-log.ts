@@ -2,7 +2,7 @@
 // format as a task's log.
 
 import type { ServerResponse } from "node:http";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { AgentLine, QueryReader } from "#core/protocol/agent-api.ts";
 import { readAccessLog } from "../network/ingress/access-log.ts";
 import { startJsonLines, writeWithBackpressure } from "./logs.ts";

@@ -2,8 +2,8 @@
 // input and output to an upgraded HTTP connection.
 
 import type { Duplex } from "node:stream";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";

@@ -2,9 +2,9 @@
 // (uploaded folders that tasks mount), and on edge nodes those of images. The coordinator first offers the blobs, and
 // then sends those that the node lacks.
 
-import { DavitError } from "#core/model/errors.ts";
-import { digestHex } from "#core/model/image.ts";
-import { MAX_CONFIG_BYTES } from "#core/model/mounts.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { digestHex } from "#core/model/services/image.ts";
+import { MAX_CONFIG_BYTES } from "#core/model/services/mounts.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
 import type { OfferBlobsRequest, OfferBlobsResponse } from "#core/protocol/image-calls.ts";
 import type { HttpHandlerContext } from "./context.ts";

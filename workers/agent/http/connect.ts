@@ -4,8 +4,8 @@
 import { once } from "node:events";
 import { createConnection } from "node:net";
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
 import { socketControls } from "../engine/exec.ts";
 import { addressOf } from "../plan/shared-network.ts";

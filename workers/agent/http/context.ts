@@ -1,21 +1,21 @@
 // Defines the dependencies of the request handlers on the agent's HTTP socket. That socket is also called the bulk
 // socket, because it carries large transfers, such as logs and images.
 
-import type { NodeTrafficStats } from "#core/model/traffic-stats.ts";
-import type { Counters } from "#core/model/usage-counters.ts";
+import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
+import type { Counters } from "#core/model/nodes/usage-counters.ts";
 import type { AttachedContainers, ContainerEngine } from "#ports/container-engine.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
-import type { AgentCore } from "../agent-core.ts";
+import type { AgentCore } from "../control/agent-core.ts";
 import type { DashboardTunnel } from "./dashboard-tunnel.ts";
 import type { NodeFolders } from "../images/node-folders.ts";
 import type { NodeImages } from "../images/node-images.ts";
-import type { VolumeOperationDeps } from "../volumes/operation.ts";
+import type { VolumeOperationDeps } from "../volumes/base/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
 import type { LogArchive } from "../logs/log-archive.ts";
 import type { JoinTunnel } from "./join-tunnel.ts";
 import type { StagedImages } from "../images/staged-images.ts";
 import type { SentFilesStore } from "../volumes/sent-files/sent-files-store.ts";
-import type { ImagePruner } from "../tasks/image-pruner.ts";
+import type { ImagePruner } from "../images/image-pruner.ts";
 
 export type HttpHandlerContext = {
   readonly core: AgentCore;

@@ -3,7 +3,7 @@
 // the requests, so only root and the proxy may use the socket.
 
 import type { Duplex } from "node:stream";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { IngressController } from "../network/ingress/ingress-controller.ts";
 import { SocketTunnel } from "./socket-tunnel.ts";
 

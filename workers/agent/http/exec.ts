@@ -2,7 +2,7 @@
 // size. Outgoing frames carry output and the exit code.
 
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { EXEC_FRAME, encodeExecFrame, type ExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import { EngineError, type ExecRequest, type ExecSession } from "#ports/container-engine.ts";

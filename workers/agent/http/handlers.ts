@@ -10,7 +10,7 @@ import type {
   EndpointWithFormat,
   QueryReader,
 } from "#core/protocol/agent-api.ts";
-import type { AgentCore } from "../agent-core.ts";
+import type { AgentCore } from "../control/agent-core.ts";
 import { withContainerNames } from "../engine/port-containers.ts";
 import { sendAccessLog } from "./access-log.ts";
 import { serveAttach } from "./attach.ts";

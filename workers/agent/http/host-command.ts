@@ -1,9 +1,9 @@
 // Runs commands from the coordinator on this host as root, to upgrade davit. This grants no new privilege, because a
 // coordinator could do the same with a privileged container. Unlike a container, a host command needs no image.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { HostCommandHeader } from "#core/protocol/agent-api.ts";
-import { type CommandResult, runOnHost } from "../network/run-command.ts";
+import { type CommandResult, runOnHost } from "../os/run-command.ts";
 
 /** The longest timeout that a command can have. It is long enough to install packages. */
 const MAX_TIMEOUT_MS = 20 * 60_000;

@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
 import { type HostStreamExit, type QueryReader, UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { EXEC_FRAME, encodeExecFrame, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
-import { HOST_ENVIRONMENT } from "../network/run-command.ts";
+import { HOST_ENVIRONMENT } from "../os/run-command.ts";
 import { readArgv } from "./exec.ts";
 
 /** How much of the end of the program's stderr is kept for the exit frame. */

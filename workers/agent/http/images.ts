@@ -11,7 +11,7 @@ import type {
 } from "#core/protocol/image-calls.ts";
 import { repositoryPathOf } from "../engine/image-reference.ts";
 import type { HttpHandlerContext } from "./context.ts";
-import { registryOf } from "#core/model/registry-key.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
 
 /**
  * How long an image upload may go without new data. After this time, the agent assumes that the coordinator has

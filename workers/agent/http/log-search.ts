@@ -6,7 +6,7 @@ import { once } from "node:events";
 import type { ServerResponse } from "node:http";
 import { text as readText } from "node:stream/consumers";
 import { MATCH_TIMEOUT_MS, SLOW_PATTERN_REASON } from "#core/logs/line-filter.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import {
   type ListLogsRequest,
   type ListLogsResponse,
@@ -14,7 +14,7 @@ import {
   type ReadLogsMessage,
   type ReadLogsRequest,
 } from "#core/protocol/log-calls.ts";
-import type { AgentCore } from "../agent-core.ts";
+import type { AgentCore } from "../control/agent-core.ts";
 import { listArchive, logMetadataOf } from "../logs/archive-files.ts";
 import { containerLogSource } from "../logs/container-source.ts";
 import { type SearchJob, startLogHelper } from "../logs/start-helper.ts";

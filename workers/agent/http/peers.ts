@@ -1,12 +1,12 @@
 // Measures the network path from this node to another node (a peer), at the coordinator's request.
 
 import type { PeerMeasurement } from "#core/mesh/evaluate-peer.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { QueryReader } from "#core/protocol/agent-api.ts";
-import type { AgentCore } from "../agent-core.ts";
-import { measurePeer } from "../network/check/measure.ts";
-import { meshOf } from "../network/network-view.ts";
-import { runOnHost } from "../network/run-command.ts";
+import type { AgentCore } from "../control/agent-core.ts";
+import { measurePeer } from "../network/mesh/measure.ts";
+import { meshOf } from "../network/base/network-view.ts";
+import { runOnHost } from "../os/run-command.ts";
 
 /**
  * The query parameter `peer` is a node ID, and `stream=1` also measures throughput. Rejects with `not_found` or

@@ -5,7 +5,7 @@
 import { rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { AGENT_ROUTES, type AgentScope, EXEC_PROTOCOL, matchAgentRoute } from "#core/protocol/agent-api.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import { checkRequestToken } from "../session/check-token.ts";

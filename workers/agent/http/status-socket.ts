@@ -4,17 +4,17 @@
 import { chmodSync, rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { edgeSiteOf, gatewaysFor } from "#core/mesh/paths.ts";
-import { CONDITION_NAMES, describeCondition } from "#core/model/node-conditions.ts";
+import { CONDITION_NAMES, describeCondition } from "#core/model/nodes/node-conditions.ts";
 import {
   type LocalStatus,
   STATUS_SOCKET_NAME,
   USE_VOLUME_SOCKET_NAME,
   type WaitingVolume,
 } from "#core/protocol/local-status.ts";
-import type { AgentCore } from "../agent-core.ts";
-import { answersDirectly } from "../network/check/measure.ts";
-import { meshOf } from "../network/network-view.ts";
-import { runOnHost } from "../network/run-command.ts";
+import type { AgentCore } from "../control/agent-core.ts";
+import { answersDirectly } from "../network/mesh/measure.ts";
+import { meshOf } from "../network/base/network-view.ts";
+import { runOnHost } from "../os/run-command.ts";
 
 export function serveLocalCommands(runtimeDir: string, core: AgentCore): readonly Server[] {
   return [

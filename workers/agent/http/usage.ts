@@ -2,7 +2,7 @@
 // requests them.
 
 import { setImmediate, setTimeout } from "node:timers/promises";
-import type { TaskCounters, UsageReading } from "#core/model/usage-counters.ts";
+import type { TaskCounters, UsageReading } from "#core/model/nodes/usage-counters.ts";
 import { containerCounters, hostCounters } from "../host/usage.ts";
 import type { HttpHandlerContext } from "./context.ts";
 

@@ -3,16 +3,16 @@
 // extra port is opened if the feature is unused.
 
 import { nodesInSiteOf } from "#core/mesh/paths.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { MeshNode } from "#core/model/routes.ts";
-import { storedFoldersOf } from "#core/model/stored-folder.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
+import { storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Hasher } from "#ports/hasher.ts";
 import { PEER_IMAGE_PORT } from "#core/protocol/image-calls.ts";
 import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
 import { Loop } from "#ports/loop.ts";
-import type { AgentCore } from "../agent-core.ts";
-import { meshOf } from "../network/network-view.ts";
+import type { AgentCore } from "../control/agent-core.ts";
+import { meshOf } from "../network/base/network-view.ts";
 import { NodeFolders } from "./node-folders.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts";

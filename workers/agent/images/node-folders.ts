@@ -4,14 +4,14 @@
 
 import { mkdir, readdir, readFile, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError, DiskFullError, reasonOf } from "#core/model/errors.ts";
-import { type ImageBlob, shortReference } from "#core/model/image.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { DavitError, DiskFullError, reasonOf } from "#core/base/errors.ts";
+import { type ImageBlob, shortReference } from "#core/model/services/image.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { OfferBlobsResponse } from "#core/protocol/image-calls.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
-import { writeDurably } from "../state/disk.ts";
-import { syncDirectory } from "../state/write-folder.ts";
+import { writeDurably } from "../os/disk.ts";
+import { syncDirectory } from "../os/write-folder.ts";
 
 /** A task's wait ends after this time, so that the planner can tell whether a coordinator is connected. */
 export const FOLDER_WAIT_MS = 30_000;

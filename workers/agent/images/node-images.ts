@@ -2,8 +2,8 @@
 // them only in the container engine. A task waits until the coordinator has sent its image. If the coordinator is
 // disconnected or lacks the image, the node fetches the image from other nodes (peers).
 
-import { reasonOf } from "#core/model/errors.ts";
-import { isClusterImage, shortReference } from "#core/model/image.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { isClusterImage, shortReference } from "#core/model/services/image.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,

@@ -4,10 +4,10 @@
 // that image.
 
 import { checkClaims } from "#auth/claims.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import { isImageName } from "#core/model/image-name.ts";
-import { isClusterImage, referenceHasDigest } from "#core/model/image.ts";
-import type { MeshNode } from "#core/model/routes.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { isImageName } from "#core/model/services/image-name.ts";
+import { isClusterImage, referenceHasDigest } from "#core/model/services/image.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, ImageArchives } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

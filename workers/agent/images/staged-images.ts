@@ -2,9 +2,9 @@
 // their images this way, because the transfer continues after a cut or a reboot. The layers are deleted once loaded.
 
 import { existsSync } from "node:fs";
-import { DiskFullError } from "#core/model/errors.ts";
-import { blobsOf, type ImageBlob } from "#core/model/image.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { DiskFullError } from "#core/base/errors.ts";
+import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { OfferBlobsResponse, OfferImageRequest } from "#core/protocol/image-calls.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";

@@ -4,13 +4,13 @@
 
 import { chmod, chown, mkdir, open, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
-import { FOLDER_ROOT } from "#core/model/folder-contents.ts";
-import type { ImageBlob } from "#core/model/image.ts";
-import { decodeIndex, MAX_INDEX_BYTES } from "#core/model/stored-folder.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { FOLDER_ROOT } from "#core/model/volumes/folder-contents.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
+import { decodeIndex, MAX_INDEX_BYTES } from "#core/model/volumes/stored-folder.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import { forEachConcurrently } from "#images/streams.ts";
-import { syncDirectory } from "../state/write-folder.ts";
+import { syncDirectory } from "../os/write-folder.ts";
 
 /** The disk commits the syncs of this many files together. */
 const FILES_AT_ONCE = 16;

@@ -8,7 +8,7 @@ import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createGzip } from "node:zlib";
 import { type LinePattern, LOG_TIME_LENGTH } from "#core/logs/line-filter.ts";
-import type { LogLine } from "../http/log-lines.ts";
+import type { LogLine } from "./log-lines.ts";
 
 const STREAM_OFFSET = LOG_TIME_LENGTH + 1;
 const TEXT_OFFSET = STREAM_OFFSET + "stdout ".length;

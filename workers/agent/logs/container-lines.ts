@@ -2,7 +2,7 @@
 
 import { toLogTime } from "#core/logs/line-filter.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
-import { type LogLine, LogLineSplitter } from "../http/log-lines.ts";
+import { type LogLine, LogLineSplitter } from "./log-lines.ts";
 import { openLogFiles, readLogFiles } from "./json-log-files.ts";
 
 /** `finalLine` is a line from davit that follows the container's output, such as the reason for a kill. */

@@ -4,7 +4,7 @@
 
 import { type FileHandle, open } from "node:fs/promises";
 import { toLogTime } from "#core/logs/line-filter.ts";
-import { type LogLine, MAX_LINE_CHARS } from "../http/log-lines.ts";
+import { type LogLine, MAX_LINE_CHARS } from "./log-lines.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 

@@ -4,7 +4,7 @@
 import { writeFile } from "node:fs/promises";
 import { setPriority } from "node:os";
 import { json } from "node:stream/consumers";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { DockerEngine } from "../engine/docker-engine.ts";
 import { writeArchiveFile } from "./archive-format.ts";
 import { readContainerLines } from "./container-lines.ts";

@@ -4,7 +4,7 @@
 
 import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { isRetentionEnabled, type LogRetention } from "#core/model/log-retention.ts";
+import { isRetentionEnabled, type LogRetention } from "#core/model/nodes/log-retention.ts";
 import { listFiles, parseArchiveFileName } from "./archive-files.ts";
 
 /** Logs use at most this share of the space that would be free without them: 200 MB of 4 GB, 5 MB of 100 MB. */

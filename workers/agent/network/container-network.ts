@@ -9,7 +9,7 @@ import { bridgeOptions } from "../engine/bridge-options.ts";
 import { resolvConfPath } from "./dns/dns-controller.ts";
 import { bridgeMtu } from "./mesh/plan-mesh.ts";
 import { findUplinks, smallestMtu } from "./mesh/underlay.ts";
-import type { RunHostCommand } from "./run-command.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 
 /** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
 export function createContainerNetwork(

@@ -5,17 +5,17 @@
 // rules. However, the node reports the routes as applied only after both stages, because until then the proxy may still
 // send requests to a task that was removed from load balancing.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
-import type { MeshRoutes } from "#core/model/routes.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
 import type { NetworkController, NetworkState, NetworkView } from "#ports/node-network.ts";
-import { isSameView, tasksWithReadyNetwork } from "./network-view.ts";
-import { mayPostpone } from "./postponed-changes.ts";
+import { isSameView, tasksWithReadyNetwork } from "./base/network-view.ts";
+import { mayPostpone } from "./base/postponed-changes.ts";
 
 const FIRST_RETRY_MS = 500;
 /**

@@ -1,7 +1,7 @@
 // Removes davit's network setup from the host when the node leaves its cluster. Every controller is run, even if others
 // fail.
 
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { NetworkController } from "#ports/node-network.ts";
 
 /**

@@ -3,16 +3,16 @@
 // src/core/volumes/data-wait.ts has the rules.
 
 import type { OtherCopies, TaskAssignment } from "#core/model/assignments.ts";
-import { type DataHistory, lineagesOf } from "#core/model/data-history.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { MeshNode } from "#core/model/routes.ts";
+import { type DataHistory, lineagesOf } from "#core/model/volumes/data-history.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
 import type { WaitingVolume } from "#core/protocol/local-status.ts";
 import { type DataVersion, MAX_PEER_VOLUMES, type PeerDataAnswer } from "#core/protocol/peer-frames.ts";
 import { type DataWait, dataWaitOf, describeDataWait, mayHaveNewerCopy } from "#core/volumes/data-wait.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { AgentDisk } from "../state/disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 
 /** A confirmation from this long before the agent's start still counts, so that a restart of the agent delays nothing. */
 const CONFIRMATION_LOOKBACK_MS = 10_000;

@@ -3,10 +3,10 @@
 // between, short heartbeats go to the peers that ask for them, and to older agents. In the protocol, a "speak" frame
 // authenticates this node, "same" is a heartbeat, and "heard" is the peer's acknowledgement.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { MeshNode } from "#core/model/routes.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
 import {
   type DataVersion,
   type PeerDataAnswer,

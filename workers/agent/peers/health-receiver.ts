@@ -5,9 +5,9 @@
 // its own tasks, or claim to know of newer data while no coordinator is there.
 
 import { checkClaims } from "#auth/claims.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import { asId, isId, type NodeId } from "#core/model/ids.ts";
-import type { MeshNode } from "#core/model/routes.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { asId, isId, type NodeId } from "#core/base/ids.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
 import {
   type DataVersion,
   PEER_SCOPE,

@@ -4,8 +4,8 @@
 // the coordinator's network configuration (the routes), but never add an endpoint.
 // Does no I/O; times are milliseconds since this node's boot.
 
-import type { NodeId } from "#core/model/ids.ts";
-import type { Endpoint, EndpointState } from "#core/model/routes.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { Endpoint, EndpointState } from "#core/model/network/routes.ts";
 
 /**
  * A peer sends a heartbeat after this many intervals (`intervalMs` in the constructor). A heartbeat counts as a report.

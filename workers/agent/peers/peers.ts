@@ -4,9 +4,9 @@
 // tasks). Reports and probes determine each endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining).
 // An endpoint's `standing` field is its state in the routes.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "#core/model/routes.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "#core/model/network/routes.ts";
 import { type DataVersion, PEER_SCOPE } from "#core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";

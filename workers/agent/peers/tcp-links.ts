@@ -5,11 +5,11 @@
 import { existsSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import type { Socket, TCPSocketListener } from "bun";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { FrameDecoder } from "#core/protocol/codec.ts";
 import { MAX_PEER_FRAME_BYTES, PEER_PORT, type PeerFrame } from "#core/protocol/peer-frames.ts";
 import type { PeerLinks, PeerStream } from "#ports/peer-links.ts";
-import { VXLAN_LINK, WIREGUARD_LINK } from "../network/mesh/names.ts";
+import { VXLAN_LINK, WIREGUARD_LINK } from "../network/base/mesh-names.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 const PROBE_TIMEOUT_MS = 400;

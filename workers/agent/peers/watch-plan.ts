@@ -3,7 +3,7 @@
 // tells all others which node that is. When the heartbeats stop, it names another node, and everybody then checks the
 // previous one. Pure.
 
-import type { NodeId } from "#core/model/ids.ts";
+import type { NodeId } from "#core/base/ids.ts";
 
 export type WatchInput = {
   /** The peers in the order of the ring, beginning after this node. */

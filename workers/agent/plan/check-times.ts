@@ -1,7 +1,7 @@
 // Decides when the health check command of a program may run that does not listen yet. An earlier check could find a
 // database's temporary server, or disturb the start. So these are the times of Docker Compose. Pure.
 
-import type { HealthSpec } from "#core/model/service-spec.ts";
+import type { HealthSpec } from "#core/model/services/service-spec.ts";
 
 /** Without a limit, a worker with an interval of minutes would let its deployment time out. */
 export const MAX_CHECK_WAIT_MS = 60_000;

@@ -2,7 +2,7 @@
 // interrupted by the host or the engine. Has no side effects.
 
 import type { TaskStatus } from "#core/model/records.ts";
-import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "#core/facts/restarts.ts";
+import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "#core/facts/services/restarts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { leaseExpiredReason, watchdogKillReason } from "./plan-lease.ts";
 import { exitReason, externalStopReason } from "./reasons.ts";

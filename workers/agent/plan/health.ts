@@ -3,8 +3,8 @@
 
 import { firstProtocolWithProbe } from "#core/protocol/agent-features.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { localDataOf } from "#core/facts/task-data.ts";
-import type { HealthSpec } from "#core/model/service-spec.ts";
+import { localDataOf } from "#core/facts/volumes/task-data.ts";
+import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import { DEFAULT_START_INTERVAL_MS, MAX_CHECK_WAIT_MS } from "./check-times.ts";
 import { addressOf } from "./shared-network.ts";
 import type { ReadinessInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";

@@ -2,7 +2,7 @@
 // side effects.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { deepEqual } from "#core/model/canonical.ts";
+import { deepEqual } from "#core/base/canonical.ts";
 import { isUp, type ObservedContainer, type PlanInput, type TaskRun } from "./types.ts";
 
 export function withImageVolumes(run: TaskRun, container: ObservedContainer | undefined): TaskRun {

@@ -1,7 +1,7 @@
 // Creates the run record (the agent's stored status of a task) for a task that has none: a new task, or a task of an
 // agent that has lost its state files. Has no side effects.
 
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import { firstRun, isFinalState, nextAttempt } from "./transitions.ts";
 import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";

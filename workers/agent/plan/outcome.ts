@@ -1,8 +1,8 @@
 // Applies the outcome of a Docker operation to a task's run record (its stored status). If Docker was unreachable,
 // nothing changes and the operation is planned again. Has no side effects.
 
-import type { TaskFailureCause } from "#contract/constants.ts";
-import { startFailureCause } from "#core/facts/docker-errors.ts";
+import type { TaskFailureCause } from "#contract/base/constants.ts";
+import { startFailureCause } from "#core/facts/services/docker-errors.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";

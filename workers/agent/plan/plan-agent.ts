@@ -1,7 +1,7 @@
 // Computes the agent's next operations from its assigned tasks, Docker's state and the run records (the stored task
 // statuses). Once all operations are done and observed, planning again returns none. Has no side effects.
 
-import { asId, type TaskId } from "#core/model/ids.ts";
+import { asId, type TaskId } from "#core/base/ids.ts";
 import { prepareBridge } from "./plan-prepare.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
 import type { AgentPlan, Operation, PlanInput, PortTarget, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";

@@ -2,11 +2,11 @@
 // operation. Each run of the task's container is an attempt. While an operation for the task is in progress, nothing
 // else is planned, except a stop if the task's lease (its time-limited right to run) expires. Has no side effects.
 
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import type { ContainerSpec } from "#core/model/service-spec.ts";
+import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import { containerRequest, HOSTNAME_LABEL } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth, skipsPortWait, withCheckResult } from "./health.ts";

@@ -1,8 +1,8 @@
 // Builds the messages that explain to users why an attempt (one run of a task's container) ended or could not start.
 
-import { formatBytes } from "#core/model/format-bytes.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { isProgram } from "#core/model/program.ts";
+import { isProgram } from "#core/model/services/program.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { DownloadProgress } from "#ports/container-engine.ts";
 import type { DescribePortOwner, ObservedContainer } from "./types.ts";

@@ -2,8 +2,8 @@
 // result. In the task's status, `limitsOf` is the spec version whose limits apply, and `unresizedTo` is a version whose
 // limits Docker refused. Has no side effects.
 
-import { canonicalJson } from "#core/model/canonical.ts";
-import type { ResourceSpec } from "#core/model/service-spec.ts";
+import { canonicalJson } from "#core/base/canonical.ts";
+import type { ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { advanceRun } from "./transitions.ts";
 import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskResourceKey } from "./types.ts";

@@ -2,8 +2,8 @@
 // The backoff doubles up to a cap, and resets after a long-running attempt. After two or more consecutive failures, a
 // retry is delayed even if the configured delay is 0. This slows a crash loop. Has no side effects.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import type { RestartPolicy } from "#core/model/service-spec.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import type { RestartPolicy } from "#core/model/services/service-spec.ts";
 import type { TaskRun } from "./types.ts";
 
 /** The minimum delay after two or more consecutive failures, regardless of the policy. */

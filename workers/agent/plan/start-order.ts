@@ -1,7 +1,7 @@
 // Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The agent
 // sees those tasks end, so it does not have to wait for the coordinator. Has no side effects.
 
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { PlanInput, ObservedContainer } from "./types.ts";
 

@@ -3,8 +3,8 @@
 // record, `failureReason` is the failure for which the container must be stopped, `quickExits` counts consecutive short
 // attempts, and `exhausted` means that no attempt follows. Has no side effects.
 
-import type { TaskFailureCause } from "#contract/constants.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskFailureCause } from "#contract/base/constants.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskState, TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import { stateRank } from "#core/assignments/merge-status.ts";

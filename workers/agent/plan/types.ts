@@ -1,10 +1,10 @@
 // Defines the input and output types of the agent's planner. An attempt is one run of a task's container. Inspection
 // results are cached.
 
-import type { TaskFailureCause } from "#contract/constants.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskFailureCause } from "#contract/base/constants.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
-import type { HealthSpec, Hook, ResourceSpec } from "#core/model/service-spec.ts";
+import type { HealthSpec, Hook, ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "#core/model/assignments.ts";
 import type {
   ContainerRequest,

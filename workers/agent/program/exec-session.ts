@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import type { ExecRequest, ExecSession } from "#ports/container-engine.ts";
-import { HOST_ENVIRONMENT } from "../network/run-command.ts";
+import { HOST_ENVIRONMENT } from "../os/run-command.ts";
 
 type OnOutput = (stream: "stdout" | "stderr", bytes: Uint8Array) => void;
 

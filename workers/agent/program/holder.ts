@@ -2,8 +2,8 @@
 // only process is holder.sh. Docker gives it the task's address, ports, volumes and log, and the program's systemd unit
 // uses them. So the agent sees a program as a container. Pure.
 
-import type { Mount } from "#core/model/mounts.ts";
-import type { ContainerSpec } from "#core/model/service-spec.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
+import type { ContainerSpec } from "#core/model/services/service-spec.ts";
 import type { ContainerRequest } from "#ports/container-engine.ts";
 import holderScript from "./holder.sh" with { type: "text" };
 import { HOLDER_LABEL } from "../host/program-names.ts";

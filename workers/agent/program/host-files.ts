@@ -1,7 +1,7 @@
 // Decides which files of the host a program sees in its sandbox: programs, libraries and settings, all read-only. The
 // sandbox starts as an empty folder, so data, home folders and the sockets in /run are absent. Pure.
 
-import { isInside, isPlainPath, SANDBOX_HOST_FOLDERS } from "#core/model/program.ts";
+import { isInside, isPlainPath, SANDBOX_HOST_FOLDERS } from "#core/model/services/program.ts";
 import { EngineError } from "#ports/container-engine.ts";
 
 export type HostEntry =

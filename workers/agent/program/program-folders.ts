@@ -4,7 +4,7 @@
 
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
-import type { ContainerSpec, ResourceSpec } from "#core/model/service-spec.ts";
+import type { ContainerSpec, ResourceSpec } from "#core/model/services/service-spec.ts";
 import { replaceFile } from "#disk/replace-file.ts";
 import type { HostPathsByTarget } from "#ports/container-engine.ts";
 import type { ProgramUnit } from "./units.ts";

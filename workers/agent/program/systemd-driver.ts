@@ -6,8 +6,8 @@
 import { existsSync } from "node:fs";
 import { appendFile, chown, readFile, readlink, stat } from "node:fs/promises";
 import { hostname } from "node:os";
-import { isPlainPath, isSandboxed, isVariableName } from "#core/model/program.ts";
-import type { ContainerSpec, ResourceSpec } from "#core/model/service-spec.ts";
+import { isPlainPath, isSandboxed, isVariableName } from "#core/model/services/program.ts";
+import type { ContainerSpec, ResourceSpec } from "#core/model/services/service-spec.ts";
 import {
   type ContainerRequest,
   type EngineContainer,
@@ -21,7 +21,7 @@ import { RESOLV_CONF } from "../engine/create-body.ts";
 import { DockerEngine } from "../engine/docker-engine.ts";
 import { findLibraries, giveEmptyVolumesToUser } from "../engine/function-engine.ts";
 import { EngineHttp } from "../engine/http-client.ts";
-import type { RunHostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 import endScript from "./end.sh" with { type: "text" };
 import { startSession } from "./exec-session.ts";
 import { BASH, holderRequest, PIPE_NAMES } from "./holder.ts";

@@ -2,8 +2,8 @@
 // program and the commands of `exec` are transient units with the same settings. They share one slice, which has the
 // task's limits. Pure.
 
-import { isSandboxed, PROGRAM_FOLDER } from "#core/model/program.ts";
-import type { ContainerSpec, ResourceSpec } from "#core/model/service-spec.ts";
+import { isSandboxed, PROGRAM_FOLDER } from "#core/model/services/program.ts";
+import type { ContainerSpec, ResourceSpec } from "#core/model/services/service-spec.ts";
 import type { ExecRequest } from "#ports/container-engine.ts";
 import { unitNames } from "../host/program-names.ts";
 

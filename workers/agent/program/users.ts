@@ -3,7 +3,7 @@
 // nodes, and systemd reuses them.
 
 import { EngineError } from "#ports/container-engine.ts";
-import type { RunHostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 
 /** systemd leaves the IDs from here to 2^31 unused. */
 const FIRST_UID = 0x7000_0000;

@@ -1,7 +1,7 @@
 // Warns of a mounted folder that a sandboxed program cannot write to. davit does not change the owner of existing data,
 // because other services may depend on it. Pure.
 
-import type { Mount } from "#core/model/mounts.ts";
+import type { Mount } from "#core/model/services/mounts.ts";
 
 /** The folder on the node that is mounted. */
 type Folder = { readonly path: string; readonly uid: number; readonly gid: number; readonly mode: number };

@@ -3,9 +3,9 @@
 // epoch numbers the starts of the coordinator. State that outlives a session (lease, epoch, assignments) is in
 // SharedSessionState. A newer session closes the older session.
 
-import { deepEqual } from "#core/model/canonical.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "#core/model/lease.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "#core/model/nodes/lease.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { AssignmentsDelta } from "#core/model/assignments.ts";
 import {

@@ -3,8 +3,8 @@
 // token must contain this session's challenge.
 
 import { checkClaims } from "#auth/claims.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { Epoch } from "#core/model/lease.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { Epoch } from "#core/model/nodes/lease.ts";
 import type { Claims, Verifier } from "#ports/signer.ts";
 import type { CoordinatorClock } from "./issuer.ts";
 

@@ -3,7 +3,7 @@
 
 import { chmodSync, chownSync, rmSync } from "node:fs";
 import type { Socket, UnixSocketListener } from "bun";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { encodeFrame, FrameDecoder } from "#core/protocol/codec.ts";
 import { type CoordinatorFrame, MAX_QUEUED_BYTES } from "#core/protocol/frames.ts";
 import type { AgentStream } from "./shared.ts";

@@ -3,9 +3,9 @@
 // that a key rotation survives a restart. The issuer's time is the last authenticated timestamp plus the monotonic time
 // since then. A jump of the node's wall clock therefore cannot disconnect the node.
 
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { Clock } from "#ports/clock.ts";
-import type { AgentDisk } from "../state/disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import { readState } from "../state/read-state.ts";
 
 const ISSUERS_FILE = "issuers.json";

@@ -4,11 +4,11 @@
 // an agent restart but not a reboot. A task that must never run twice also has a task lease, and is stopped when that
 // lease expires.
 
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { AgentDisk } from "../state/disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 
 const LEASE_FILE = "lease.json";
 type StoredLease = { readonly endsBootMs: number; readonly confirmedBootMs?: number };

@@ -3,7 +3,7 @@
 
 import { checkClaims } from "#auth/claims.ts";
 import { VoteStore, VOTES_FILE } from "#core/pair/vote-store.ts";
-import type { AgentDisk } from "../state/disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import type { SharedSessionState } from "./shared.ts";
 
 export function createVoteStore(disk: AgentDisk, newId: () => string): VoteStore {

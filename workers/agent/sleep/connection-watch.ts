@@ -5,7 +5,7 @@
 
 import { dlopen, ptr } from "bun:ffi";
 import { close } from "node:fs";
-import { parseCidr } from "#core/model/ip-address.ts";
+import { parseCidr } from "#core/base/ip-address.ts";
 import { PROBE_PORT } from "../peers/tcp-links.ts";
 
 const AF_PACKET = 17;

@@ -4,7 +4,7 @@
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { LinuxBridgePorts } from "../network/firewall/linux-bridge-ports.ts";
-import { runOnHost } from "../network/run-command.ts";
+import { runOnHost } from "../os/run-command.ts";
 import { watchInterface } from "./connection-watch.ts";
 import { HostFreezer } from "./host-freezer.ts";
 import type { Freezer } from "./light-sleep.ts";

@@ -3,7 +3,7 @@
 // each frozen cgroup, so that the next agent process can thaw it.
 
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import { isMissingFileError, readIfExistsSync } from "#disk/read-file.ts";
 import type { Log } from "#ports/log.ts";
 import { freezerPathOf, writeFreezer } from "../host/cgroup-freezer.ts";

@@ -4,9 +4,9 @@
 // nor a change of the firewall rules. The coordinator is told afterwards.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { ServiceId } from "#core/model/ids.ts";
-import type { Routes } from "#core/model/routes.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { ServiceId } from "#core/base/ids.ts";
+import type { Routes } from "#core/model/network/routes.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { ProbeRunner } from "../tasks/prober.ts";

@@ -3,8 +3,8 @@
 // and lease renewals. Configs are fetched one at a time, because three queued chunks would make the coordinator close
 // the stream. A fetcher belongs to one session with the coordinator. When that session ends, all fetches fail.
 
-import { DavitError } from "#core/model/errors.ts";
-import { MAX_CONFIG_BYTES } from "#core/model/mounts.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { MAX_CONFIG_BYTES } from "#core/model/services/mounts.ts";
 import type { ConfigPart, ConfigUnavailable, ConfigRequest } from "#core/protocol/frames.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 

@@ -2,12 +2,12 @@
 // its old state is deleted before anything reads it.
 
 import type { Log } from "#ports/log.ts";
-import type { NodeConfig } from "../config.ts";
+import type { NodeConfig } from "./config.ts";
 import { CONFIG_DIRECTORY } from "./config-store.ts";
 import { SECRET_DIRECTORY } from "./secret-store.ts";
 import { IMAGE_PUSHES_FILE } from "./image-push-store.ts";
 import { ROUTES_FILE } from "./routes-store.ts";
-import type { AgentDisk } from "./disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import { ARCHIVE_DIRECTORY } from "../logs/archive-files.ts";
 
 const IDENTITY_FILE = "identity.json";

@@ -1,11 +1,11 @@
 // Records for which stack each stored image was pushed. A coordinator that is restored from an older backup asks for
 // this, so that one stack's newer image does not affect the images of the same name in other stacks.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { ImagePush } from "#core/model/image.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { ImagePush } from "#core/model/services/image.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import type { Log } from "#ports/log.ts";
-import type { AgentDisk } from "./disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 
 export const IMAGE_PUSHES_FILE = "image-pushes.json";
 

@@ -1,8 +1,8 @@
 // Reads the agent's JSON state files. The agent writes them atomically, so an unreadable file was damaged by something
 // else. The agent then refuses to start, and its error names the file and the fix.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { AgentDisk } from "./disk.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { AgentDisk } from "../os/disk.ts";
 
 /**
  * Returns the parsed contents of a durable file, or undefined if it does not exist. Throws `storage_failed` if it is

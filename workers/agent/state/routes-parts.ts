@@ -1,7 +1,7 @@
 // Reads an update of the routes (the network configuration), which arrives in several frames and mostly compressed.
 
-import { invariant } from "#core/model/invariant.ts";
-import type { Routes, RoutesDelta } from "#core/model/routes.ts";
+import { invariant } from "#core/base/invariant.ts";
+import type { Routes, RoutesDelta } from "#core/model/network/routes.ts";
 import type { RoutesFrame } from "#core/protocol/frames.ts";
 import { rebuildSections, type SectionChange } from "#core/routes/routes-changes.ts";
 import type { Hasher } from "#ports/hasher.ts";

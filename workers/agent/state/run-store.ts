@@ -2,12 +2,12 @@
 // the next write, which contains all changes so far. A status with `exhausted` set is final: the task is not restarted.
 // A final status is reported only after it is on disk, because an agent that lost the status would run the task again.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
-import { createNameTranslator } from "#core/model/serialized-names.ts";
+import { createNameTranslator } from "#core/base/serialized-names.ts";
 import type { TaskRun } from "../plan/types.ts";
-import type { AgentDisk } from "./disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 import { readState } from "./read-state.ts";
 
 const ATTEMPTS_FILE = "attempts.json";

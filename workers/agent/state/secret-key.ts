@@ -4,7 +4,7 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { ENCRYPTION_KEY_BYTES, encrypt, decrypt } from "#auth/encryption.ts";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import { replaceFileSync } from "#disk/replace-file.ts";
 import type { Cipher } from "./secret-store.ts";
 

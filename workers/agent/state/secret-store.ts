@@ -2,12 +2,12 @@
 // Containers mount decrypted files on tmpfs. A secret gets a separate file for each combination of owner and mode.
 // Operations run one at a time, so that nothing is deleted while it is in use.
 
-import { DavitError } from "#core/model/errors.ts";
-import type { SecretMount } from "#core/model/mounts.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
-import { type SecretUse, secretValueIdsOf } from "#core/model/secret.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { SecretMount } from "#core/model/services/mounts.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
+import { type SecretUse, secretValueIdsOf } from "#core/model/access/secret.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { AgentDisk } from "./disk.ts";
+import type { AgentDisk } from "../os/disk.ts";
 
 /** A directory inside both the agent's state directory and its tmpfs directory. */
 export const SECRET_DIRECTORY = "secrets";

@@ -3,7 +3,7 @@
 // of the state that the document was made from). A delta applies only in version order, and only to the base version
 // that it was made for. Pure.
 
-import { type DocumentVersion, compareDocumentVersions } from "#core/model/document-version.ts";
+import { type DocumentVersion, compareDocumentVersions } from "#core/model/nodes/document-version.ts";
 
 type Sections<Section> = Readonly<Record<string, Section>>;
 

@@ -1,7 +1,7 @@
 // Handles a Docker outage: triggers regular task checks that do not need Docker, and reports the outage to the
 // coordinator as the node condition (health problem) `engine`.
 
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Welcome } from "#core/protocol/frames.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import { EngineError } from "#ports/container-engine.ts";

@@ -2,10 +2,10 @@
 // results of operations and Docker's events update the cache. Events can be lost, so all containers are also listed
 // each time the agent connects to Docker, and at regular intervals.
 
-import { usedConfigIds } from "#core/facts/used-configs.ts";
+import { usedConfigIds } from "#core/facts/services/used-configs.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { secretValueIdsOf } from "#core/model/secret.ts";
-import { storedFoldersOf } from "#core/model/stored-folder.ts";
+import { secretValueIdsOf } from "#core/model/access/secret.ts";
+import { storedFoldersOf } from "#core/model/volumes/stored-folder.ts";
 import type { ContainerEngine, EngineContainer, EngineEvent } from "#ports/container-engine.ts";
 import type {
   BridgeInspection,

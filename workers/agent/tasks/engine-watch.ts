@@ -2,8 +2,8 @@
 // each connection, because events may have been missed. While Docker does not respond, it pauses the reconciler (the
 // loop that starts and stops containers).
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine, EngineEvent } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

@@ -1,11 +1,11 @@
 // Executes one planned operation against Docker and returns its outcome. The planner chooses the operations, and
 // plan/outcome.ts interprets the outcomes.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
-import { isClusterImage } from "#core/model/image.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
+import { isClusterImage } from "#core/model/services/image.ts";
 import type { LoginsAssignment, VolumeAssignment } from "#core/model/assignments.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { Clock } from "#ports/clock.ts";
 import {
   type ContainerEngine,
@@ -24,7 +24,7 @@ import type { SecretStore } from "../state/secret-store.ts";
 import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
-import { registryOf } from "#core/model/registry-key.ts";
+import { registryOf } from "#core/model/access/registry-key.ts";
 import type { SlowDownloads } from "./slow-downloads.ts";
 import type { DataCheck } from "#core/model/records.ts";
 

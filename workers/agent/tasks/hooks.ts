@@ -1,9 +1,9 @@
 // Runs a service's post_start and pre_stop hooks in its container. If a post_start hook fails, this attempt to run the
 // task fails. If a pre_stop hook fails, the failure is logged and the container is still stopped.
 
-import { reasonOf } from "#core/model/errors.ts";
-import { describeCommand } from "#core/model/program-name.ts";
-import type { Hook } from "#core/model/service-spec.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { describeCommand } from "#core/base/program-name.ts";
+import type { Hook } from "#core/model/services/service-spec.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type ContainerEngine, EngineError } from "#ports/container-engine.ts";
 import { describeCommandFailure, runCommand } from "../engine/run-command.ts";

@@ -2,7 +2,7 @@
 // operation of the task. If saving fails or takes too long, the container is removed anyway.
 
 import type { NodeAssignment, TaskAssignment } from "#core/model/assignments.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import { EngineError } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

@@ -1,7 +1,7 @@
 // Keeps track of the ports that containers listen on. It reads the kernel's socket tables instead of connecting,
 // because a program might count or log a connection, and a connection would wake a task that sleeps.
 
-import { deepEqual } from "#core/model/canonical.ts";
+import { deepEqual } from "#core/base/canonical.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import { type ListeningSocket, listensForClients, SOCKET_TABLES, type SocketTable } from "../host/listening.ts";
 import { CLOSED_AFTER_MS, reachablePorts } from "../plan/ports.ts";

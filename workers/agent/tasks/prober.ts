@@ -4,7 +4,7 @@
 // are ignored. Command probes count at most one failure per interval, as in Docker, so a slow-starting database still
 // gets its full time. They run early only once the program listens.
 
-import type { HealthSpec } from "#core/model/service-spec.ts";
+import type { HealthSpec } from "#core/model/services/service-spec.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import { nextCheckAgeMs } from "../plan/check-times.ts";
 import type { ProbeTarget, HealthResult } from "../plan/types.ts";

@@ -2,7 +2,7 @@
 
 import type { DescribePortOwner, Pool } from "../plan/types.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
-import type { TaskOwner } from "#core/model/data-history.ts";
+import type { TaskOwner } from "#core/model/volumes/data-history.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { ContainerEngine } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";

@@ -3,8 +3,8 @@
 // image or other resource that the operation acts on). Operations are grouped into pools with separate limits, so that
 // slow stops never delay starts.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus, DataCheck } from "#core/model/records.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { Timer } from "#ports/clock.ts";

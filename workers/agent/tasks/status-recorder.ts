@@ -1,8 +1,8 @@
 // Saves and reports task status. A final status is reported only after it is on disk, and a failed write is retried.
 // A run (`TaskRun`) is the agent's stored record of a task, and contains the task's status.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { TaskStatus } from "#core/model/records.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";

@@ -1,9 +1,9 @@
 // Waits until the container of a trial is ready, by the same rules and probes as a task. It is never restarted.
 
-import { formatRoundedDuration } from "#core/facts/rollouts.ts";
+import { formatRoundedDuration } from "#core/facts/services/rollouts.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
-import type { AgentPorts } from "../agent-ports.ts";
+import type { AgentPorts } from "../control/agent-ports.ts";
 import { evaluateHealth, probeOf, withCheckResult } from "../plan/health.ts";
 import { planPorts } from "../plan/ports.ts";
 import { advanceRun, firstRun } from "../plan/transitions.ts";

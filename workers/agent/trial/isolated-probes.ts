@@ -2,7 +2,7 @@
 // namespace, so the agent's binary runs the probe there, as `davit agent probe`.
 
 import type { ContainerEngine } from "#ports/container-engine.ts";
-import type { RunHostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../os/run-command.ts";
 import type { ProbeResult, ProbeRunner } from "../tasks/prober.ts";
 
 /** The probe has its own timeout. This one ends a process that hangs. */

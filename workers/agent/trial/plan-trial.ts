@@ -1,12 +1,12 @@
 // Decides whether a service can be started on a restored backup beside its live task, and with which container. That
 // container has the task's settings, but nothing through which it could reach or starve the live one. Pure.
 
-import { plainPath } from "#core/facts/host-folders.ts";
-import { localDataOf } from "#core/facts/task-data.ts";
-import { addedCapabilities } from "#core/model/capabilities.ts";
+import { plainPath } from "#core/facts/volumes/host-folders.ts";
+import { localDataOf } from "#core/facts/volumes/task-data.ts";
+import { addedCapabilities } from "#core/model/services/capabilities.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { isProgram } from "#core/model/program.ts";
-import type { ContainerSpec, Mount, RuntimeOptions } from "#core/model/service-spec.ts";
+import { isProgram } from "#core/model/services/program.ts";
+import type { ContainerSpec, Mount, RuntimeOptions } from "#core/model/services/service-spec.ts";
 
 /** Databases often add these. They give no access to the node or to other containers. */
 const HARMLESS_CAPABILITIES: ReadonlySet<string> = new Set(["IPC_LOCK", "SYS_NICE"]);

@@ -2,17 +2,17 @@
 // live task is the model, because the node has its image, secrets and configs, and knows how much memory it needs.
 
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { StartOutcome } from "#core/protocol/verify-calls.ts";
 import type { EngineContainer } from "#ports/container-engine.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
-import type { AgentCore } from "../agent-core.ts";
+import type { AgentCore } from "../control/agent-core.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
 import { diskPressure, type HostResources, memoryPressure } from "../host/resource-pressure.ts";
 import { HOSTNAME_LABEL } from "../plan/container-request.ts";
 import { BRIDGE } from "../plan/types.ts";
 import { runPostStart } from "../tasks/hooks.ts";
-import type { StartRequest } from "../volumes/operation.ts";
+import type { StartRequest } from "../volumes/base/operation.ts";
 import { awaitReady, POLL_INTERVAL_MS, type ReadinessPorts } from "./await-ready.ts";
 import { planTrial, type Trial, writesTo } from "./plan-trial.ts";
 import { createSubstitute, findOtherData } from "./substitutes.ts";

@@ -1,12 +1,12 @@
 // Keeps track of the node's trial restores. It starts one program at a time, so that two do not count on the same free
 // memory. It also removes the containers and volumes of trials that a reboot or the end of the agent has interrupted.
 
-import { reasonOf } from "#core/model/errors.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
-import { trialOfVolume } from "#core/model/verification.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
+import { trialOfVolume } from "#core/model/volumes/verification.ts";
 import type { TrialStart } from "#core/protocol/verify-calls.ts";
 import type { Timer } from "#ports/clock.ts";
-import type { StartRequest, TrialRunner } from "../volumes/operation.ts";
+import type { StartRequest, TrialRunner } from "../volumes/base/operation.ts";
 import type { TrialPorts } from "./start-service.ts";
 
 /** After a boot, Docker may answer later than the agent starts. */

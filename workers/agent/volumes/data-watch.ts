@@ -7,13 +7,13 @@
 import type { Stats } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { posix } from "node:path";
-import { localDataOf } from "#core/facts/task-data.ts";
+import { localDataOf } from "#core/facts/volumes/task-data.ts";
 import type { TaskAssignment } from "#core/model/assignments.ts";
-import type { TaskId } from "#core/model/ids.ts";
+import type { TaskId } from "#core/base/ids.ts";
 import type { DataCheck } from "#core/model/records.ts";
 import type { Clock } from "#ports/clock.ts";
 import { type EngineVolumes, isInDockerFolder } from "#ports/engine-volumes.ts";
-import { walk, type WalkedEntry } from "./backup/walk.ts";
+import { walk, type WalkedEntry } from "./base/walk.ts";
 
 /** These limit the delay of a start to about 50 ms for each volume. */
 const MAX_NOTED_FILES = 500;

@@ -2,7 +2,7 @@
 // sends its output and outcome. Both directions apply backpressure.
 
 import { type Duplex, PassThrough } from "node:stream";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { UPGRADE_RESPONSE } from "#core/protocol/agent-api.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "#core/protocol/exec-frames.ts";
 import type { VolumeOperationName, VolumeOperationOutcome } from "#core/protocol/volume-operations.ts";
@@ -12,8 +12,8 @@ import {
   PeerConnectionError,
   type VolumeOperationDeps,
   type VolumeOperation,
-} from "./operation.ts";
-import { observePrograms, writeWithBackpressure } from "./program.ts";
+} from "./base/operation.ts";
+import { observePrograms, writeWithBackpressure } from "./base/program.ts";
 import { createBackupOperations } from "./backup/operations.ts";
 import { TRANSFER_OPERATIONS } from "./transfer/operations.ts";
 import { holdMoment } from "./moment/held-moments.ts";

@@ -6,9 +6,9 @@
 import { STATUS_CODES } from "node:http";
 import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { problemOf } from "#api/errors.ts";
-import type { StandbyView } from "#contract/standby.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { problemOf } from "#api/server/errors.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { Tunnel } from "#core/protocol/tunnel.ts";
 import { waitingHint } from "#core/pair/status.ts";
 import type { Clock } from "#ports/clock.ts";

@@ -1,13 +1,13 @@
 // Finds out which builds of davit the primary coordinator and its standby run, by asking the agents on their machines.
 // `davit upgrade` reaches only one of the two machines, and uses the result to plan the upgrade of the other machine.
 
-import type { MemberView } from "#contract/standby.ts";
+import type { MemberView } from "#contract/cluster/standby.ts";
 import type { Node } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
 import type { PairRecord } from "#core/pair/pair-record.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
-import { DEBIAN_BINARY_PATH } from "#ssh/paths.ts";
-import { scriptArgv } from "#ssh/script.ts";
+import { DEBIAN_BINARY_PATH } from "#ssh/base/paths.ts";
+import { scriptArgv } from "#ssh/base/script.ts";
 import inspectScript from "./inspect-member.sh" with { type: "text" };
 
 /** The script hashes a binary of 120 MB, which is slow on a busy host. */

@@ -3,7 +3,7 @@
 // before it confirms a layer. An interrupted copy continues where it stopped.
 
 import type { Duplex } from "node:stream";
-import type { ImageBlob } from "#core/model/image.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 import { type BlobStore, type MissingBlob, NoRoomError } from "#images/blob-store.ts";
 import type { ByteStream } from "#images/streams.ts";
 import { waitForDrain } from "../../agent-client/host-stream.ts";

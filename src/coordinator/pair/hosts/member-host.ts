@@ -5,13 +5,13 @@
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { ApiServer } from "#api/serve.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import { blobsOf } from "#core/model/image.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import { blobsOf } from "#core/model/services/image.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";
-import type { UpOptions } from "../../options.ts";
+import type { UpOptions } from "../../base/options.ts";
 import type { PairMember } from "../member.ts";
 import { serveForwarded, startForwarding } from "./forwarding.ts";
 import { receiveLayers } from "./layers.ts";

@@ -5,11 +5,11 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { listenError, stageSocket } from "#api/private-socket.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { ImageBlob } from "#core/model/image.ts";
+import { listenError, stageSocket } from "#api/server/private-socket.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 import { MAX_PAIR_MESSAGE_BYTES } from "#core/pair/messages.ts";
-import type { MemberStream } from "#ssh/node-links.ts";
+import type { MemberStream } from "#ssh/links/node-links.ts";
 
 /**
  * Who sent a forwarded request: the owner of the standby's socket, or a client of its TCP port. Only davit 0.3.0 sends

@@ -2,19 +2,19 @@
 // It exists in both roles, so it owns the pool of connections with which the primary also manages the nodes.
 
 import type { Duplex } from "node:stream";
-import { reasonOf } from "#core/model/errors.ts";
-import { blobsOf, type ImageBlob } from "#core/model/image.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { blobsOf, type ImageBlob } from "#core/model/services/image.ts";
 import type { IssuerKey, Node } from "#core/model/records.ts";
 import type { State } from "#core/model/world.ts";
 import type { BlobStore } from "#images/blob-store.ts";
 import type { PairNetwork, PeerStream } from "#ports/pair.ts";
-import type { MemberStream, NodeLinks } from "#ssh/node-links.ts";
+import type { MemberStream, NodeLinks } from "#ssh/links/node-links.ts";
 import { openSshConnections, type SharedSsh } from "../../agent-client/ssh-connections.ts";
 import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
 import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";
-import { ConnectionPool } from "#ssh/connection-pool.ts";
-import { DialPolicy } from "#ssh/dial-policy.ts";
+import { ConnectionPool } from "#ssh/links/connection-pool.ts";
+import { DialPolicy } from "#ssh/connection/dial-policy.ts";
 
 export type SshPairNetwork = PairNetwork & {
   readonly sharedSsh: SharedSsh;

@@ -3,24 +3,24 @@
 // the two members of a pair. An optional third node, the witness, breaks ties. `PairMember` replicates the data.
 
 import packageJson from "../../../../package.json" with { type: "json" };
-import type { StandbyBackend } from "#api/standby-backend.ts";
-import type { JoinProgress } from "#contract/nodes.ts";
-import { recordLostStandby } from "#core/commands/standby-protection.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { DavitError, type ErrorCode, reasonOf } from "#core/model/errors.ts";
+import type { StandbyBackend } from "#api/backend/standby-backend.ts";
+import type { JoinProgress } from "#contract/nodes/nodes.ts";
+import { recordLostStandby } from "#core/commands/cluster/standby-protection.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { nodeSupports } from "#core/model/features.ts";
-import type { ImageBlob } from "#core/model/image.ts";
+import type { ImageBlob } from "#core/model/services/image.ts";
 import type { Node } from "#core/model/records.ts";
 import type { World } from "#core/model/world.ts";
 import type { StandbyRemoval, StandbyRemovalResult, StandbySetup, StandbySetupResult } from "#core/pair/set-up.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { HostCommands } from "#ports/host-shell.ts";
 import type { Log } from "#ports/log.ts";
-import { architectureOf } from "#ssh/bootstrap/architecture.ts";
-import { uploadBinary } from "#ssh/bootstrap/binary.ts";
-import { lastLine } from "#ssh/script.ts";
-import { AGENT_BINARY } from "#ssh/paths.ts";
-import type { CommitQueue } from "../../commit-queue.ts";
+import { architectureOf } from "#ssh/preflight/architecture.ts";
+import { uploadBinary } from "#ssh/install/binary.ts";
+import { lastLine } from "#ssh/base/script.ts";
+import { AGENT_BINARY } from "#ssh/base/paths.ts";
+import type { CommitQueue } from "../../base/commit-queue.ts";
 import type { AgentBinaryProvider } from "../../nodes/agent-binary.ts";
 import type { PairMember } from "../member.ts";
 import { inspectMembers } from "./installations.ts";

@@ -3,7 +3,7 @@
 // backup uses the existing data directory. If that directory belongs to a primary or a standby, only a takeover is
 // allowed, which forces this machine to become the primary.
 
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { PairMemberStore } from "#ports/pair.ts";
 import type { RestoreRequest } from "#ports/restorer.ts";
 import { forceTakeover } from "../offline.ts";

@@ -1,15 +1,15 @@
 // Builds the API's view of the primary coordinator and its standby. Pure.
 
-import type { StandbyView } from "#contract/standby.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { mainSiteNodes } from "#core/facts/sites.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import { optionalField } from "#core/model/optional-field.ts";
+import type { StandbyView } from "#contract/cluster/standby.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { mainSiteNodes } from "#core/facts/nodes/sites.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import { optionalField } from "#core/base/optional-field.ts";
 import type { Node } from "#core/model/records.ts";
 import type { State, World } from "#core/model/world.ts";
 import { describeProblem, type PairProblem, type PairStatus } from "#core/pair/status.ts";
 import { replaceCommand } from "#core/problems/nodes.ts";
-import { formatAddress } from "#ssh/target.ts";
+import { formatAddress } from "#ssh/base/target.ts";
 
 /**
  * Refines the primary's status with facts that only the running coordinator has: which nodes are disconnected, and on

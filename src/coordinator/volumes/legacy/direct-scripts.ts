@@ -2,7 +2,7 @@
 // node's SSH server. Each connection uses a one-time key. The key allows no shell and no forwarding, only access to two
 // named pipes that the receiving program uses.
 
-import { RUNTIME_DIR, SSH_USER, USER_HOME } from "#ssh/paths.ts";
+import { RUNTIME_DIR, SSH_USER, USER_HOME } from "#ssh/base/paths.ts";
 
 /** The working directory, on tmpfs. Each script has a folder here whose name starts with its process ID. */
 const WORK_DIR = `${RUNTIME_DIR}/direct`;

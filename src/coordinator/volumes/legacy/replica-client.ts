@@ -1,9 +1,9 @@
 // Replicates a volume to a second node with shell scripts. Used when one of the two nodes runs the agent of davit
 // 0.2.0. `stream` runs a command on one node, and `pipe` connects commands on two nodes.
 
-import type { VolumeId } from "#core/model/ids.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import type { Node, Volume } from "#core/model/records.ts";
-import type { VolumeReplicaClient } from "../replica-calls.ts";
+import type { VolumeReplicaClient } from "../clients/replica-calls.ts";
 import {
   compareReplicaArgv,
   type ReplicaVolumes,
@@ -17,10 +17,10 @@ import {
   syncTimeArgv,
   verifyReplicaArgv,
 } from "./replica-scripts.ts";
-import { STATE_DIR } from "#ssh/paths.ts";
+import { STATE_DIR } from "#ssh/base/paths.ts";
 import { discardIncomingArgv, swapInArgv, removeFilesArgv, sendArgv, unpackArgv } from "./volume-scripts.ts";
 import { discardOutput } from "../../agent-client/host-stream.ts";
-import type { VolumeClientInput } from "../volume-client.ts";
+import type { VolumeClientInput } from "../clients/volume-client.ts";
 
 export function createLegacyReplicaClient(
   { clusterId, stream, pipe }: Pick<VolumeClientInput, "clusterId" | "stream" | "pipe">,

@@ -4,7 +4,7 @@
 // volume-scripts.ts. `place` prints a volume's directory. `open` does the same, but first creates the volume if it is
 // missing.
 
-import type { VolumeId } from "#core/model/ids.ts";
+import type { VolumeId } from "#core/base/ids.ts";
 import {
   COMPARE_LISTS_SCRIPT,
   LIST_FUNCTION,

@@ -4,10 +4,10 @@
 // functions `place` (prints a volume's directory) and `open` (also creates a missing volume) come from
 // volume-scripts.ts.
 
-import { SSH_KEY_VARIABLE } from "#core/model/volume-backup.ts";
+import { SSH_KEY_VARIABLE } from "#core/model/volumes/volume-backup.ts";
 import { INCOMPLETE_TAG } from "#core/protocol/backup-calls.ts";
-import { RUNTIME_DIR, STATE_DIR } from "#ssh/paths.ts";
-import { quoteArgv } from "#ssh/quote.ts";
+import { RUNTIME_DIR, STATE_DIR } from "#ssh/base/paths.ts";
+import { quoteArgv } from "#ssh/base/quote.ts";
 import { volumeScript } from "./volume-scripts.ts";
 
 /** The settings with which restic on a host accesses a repository. */

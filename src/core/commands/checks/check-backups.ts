@@ -1,10 +1,10 @@
 // Validates the backup settings of a volume. Pure.
 
-import { uncopyableReason } from "../../facts/volume-transfers.ts";
-import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
-import { DavitError } from "../../model/errors.ts";
-import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
-import type { CommandContext } from "../command.ts";
+import { uncopyableReason } from "../../facts/volumes/volume-transfers.ts";
+import { parseRepository, REPOSITORY_FORMS } from "../../model/volumes/backup-repository.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { ServiceSpec, VolumeSpec } from "../../model/services/service-spec.ts";
+import type { CommandContext } from "../base/command.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 export const VARIABLE_NAME_PATTERN = /^[A-Za-z_][A-Za-z0-9_]*$/;

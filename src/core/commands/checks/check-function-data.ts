@@ -1,8 +1,8 @@
 // Checks that a serverless function with a data folder never runs two tasks at once, because only one task may write to
 // the data. Pure.
 
-import { functionHas } from "../../model/function-files.ts";
-import type { ServiceSpec } from "../../model/service-spec.ts";
+import { functionHas } from "../../model/functions/function-files.ts";
+import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 export function validateFunctionData(spec: ServiceSpec): readonly ValidationError[] {

@@ -12,10 +12,10 @@ import {
   redirectProblems,
   routeKey,
   tcpProblems,
-} from "../../model/ingress.ts";
-import { isPort } from "../../model/published-port.ts";
+} from "../../model/network/ingress.ts";
+import { isPort } from "../../model/network/published-port.ts";
 import type { DashboardSettings } from "../../model/records.ts";
-import { isJobMode, type ServiceSpec } from "../../model/service-spec.ts";
+import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 export const INGRESS_PORTS: readonly number[] = [80, 443];

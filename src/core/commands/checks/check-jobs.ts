@@ -1,9 +1,9 @@
 // Validates a stack's jobs. Each schedule must have a next run time, and the jobs listed in `after` must exist and form
 // no cycle. Pure.
 
-import { DavitError } from "../../model/errors.ts";
-import { type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "../../model/job.ts";
-import { isJobMode, type ServiceMode, type ServiceSpec } from "../../model/service-spec.ts";
+import { DavitError } from "../../base/errors.ts";
+import { type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "../../model/services/job.ts";
+import { isJobMode, type ServiceMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const MAX_COMPLETIONS = 10_000;

@@ -1,6 +1,6 @@
 // Validates per-replica volumes (`x-davit.per_replica`) and the services that mount them.
 
-import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const PER_REPLICA_KEY = "x-davit.per_replica";

@@ -1,9 +1,9 @@
 // Validates placement rules: constraints, spread preferences, and references to other services, which may be in the
 // stack or already deployed. Pure.
 
-import { closestMatch, didYouMean } from "../../model/closest-match.ts";
-import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../../model/service-spec.ts";
-import { attributeProblem, constraintProblem } from "../../facts/constraint.ts";
+import { closestMatch, didYouMean } from "../../base/closest-match.ts";
+import { MAX_PRIORITY, type PlacementSpec, type ServiceSpec } from "../../model/services/service-spec.ts";
+import { attributeProblem, constraintProblem } from "../../facts/nodes/constraint.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns the errors in a service's own placement rules. */

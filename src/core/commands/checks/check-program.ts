@@ -1,8 +1,21 @@
 // Checks the specification of a program: a service that runs under systemd instead of in a container. Each setting of a
 // container either works for a program or is refused here, so that none is ignored in silence. Pure.
 
-import { isInside, isPlainPath, isProgram, isSandboxed, isVariableName, PROGRAM_ULIMITS } from "../../model/program.ts";
-import type { ContainerSpec, Mount, RuntimeOptions, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
+import {
+  isInside,
+  isPlainPath,
+  isProgram,
+  isSandboxed,
+  isVariableName,
+  PROGRAM_ULIMITS,
+} from "../../model/services/program.ts";
+import type {
+  ContainerSpec,
+  Mount,
+  RuntimeOptions,
+  ServiceSpec,
+  StackSpec,
+} from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const SUPPORTED = undefined;

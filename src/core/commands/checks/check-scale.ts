@@ -1,11 +1,11 @@
 // Validates that a service with `x-davit.scale` can scale to zero. Pure.
 
-import { isServerlessFunction } from "../../model/function.ts";
-import { isPort } from "../../model/published-port.ts";
-import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../model/scale.ts";
-import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/service-spec.ts";
+import { isServerlessFunction } from "../../model/functions/function.ts";
+import { isPort } from "../../model/network/published-port.ts";
+import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../facts/services/scale.ts";
+import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
-import { isProgram } from "../../model/program.ts";
+import { isProgram } from "../../model/services/program.ts";
 
 /** Returns the errors in the settings for scaling to zero. */
 export function validateScaleToZero({ name, scale, mode, template, reach }: ServiceSpec): readonly ValidationError[] {

@@ -1,9 +1,9 @@
 // Validates sidecars and their main services. A sidecar is a service that shares the network of another service, its
 // main service (`network_mode: service:NAME`). Pure.
 
-import { mainServiceOf, mountSharedWithSidecars } from "../../facts/sidecars.ts";
-import { DavitError } from "../../model/errors.ts";
-import type { ServiceSpec } from "../../model/service-spec.ts";
+import { mainServiceOf, mountSharedWithSidecars } from "../../facts/services/sidecars.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns the errors in a sidecar's own settings. */

@@ -2,10 +2,10 @@
 // port conflicts, and features that davit does not support yet. All errors are reported at once, each with its service.
 // Pure.
 
-import { type HostPortBinding, PortClaims } from "../../facts/ports.ts";
-import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../../facts/tasks.ts";
-import { FENCING_TOKEN_VARIABLE } from "../../model/fencing-token.ts";
-import { VOLUME_NAME } from "../../model/mounts.ts";
+import { type HostPortBinding, PortClaims } from "../../facts/network/ports.ts";
+import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../../facts/services/tasks.ts";
+import { FENCING_TOKEN_VARIABLE } from "../../model/services/fencing-token.ts";
+import { VOLUME_NAME } from "../../model/services/mounts.ts";
 import {
   type ContainerSpec,
   isJobMode,
@@ -14,10 +14,10 @@ import {
   type ServiceSpec,
   type StackSpec,
   type TaskTemplate,
-} from "../../model/service-spec.ts";
-import { isImageName } from "../../model/image-name.ts";
-import { isStackName, STACK_NAME_RULE } from "../../model/stack-name.ts";
-import { hostIpProblem, isPort, portUnlessRange } from "../../model/published-port.ts";
+} from "../../model/services/service-spec.ts";
+import { isImageName } from "../../model/services/image-name.ts";
+import { isStackName, STACK_NAME_RULE } from "../../model/services/stack-name.ts";
+import { hostIpProblem, isPort, portUnlessRange } from "../../model/network/published-port.ts";
 import { validateBackup } from "./check-backups.ts";
 import { validateFunctionData } from "./check-function-data.ts";
 import { validateConfigs } from "./check-configs.ts";
@@ -28,7 +28,7 @@ import { validateScaleToZero } from "./check-scale.ts";
 import { validateSize } from "./check-size.ts";
 import { validateJob, validateJobOrder } from "./check-jobs.ts";
 import { validateDependencies } from "./check-dependencies.ts";
-import type { CommandContext } from "../command.ts";
+import type { CommandContext } from "../base/command.ts";
 import { validateServiceReferences, validatePlacement } from "./check-placement.ts";
 import { validateUpdatePolicies } from "./check-policies.ts";
 import { validateNetworkNames, validateTexts } from "./check-texts.ts";

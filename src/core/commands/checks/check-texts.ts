@@ -2,7 +2,7 @@
 // search domain, for example, could add a line to resolv.conf. Validating Compose files is not enough, because clients
 // can send any text directly to the API. Pure.
 
-import type { NetworkSpec, ServiceSpec } from "../../model/service-spec.ts";
+import type { NetworkSpec, ServiceSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Matches any control character except a tab. */

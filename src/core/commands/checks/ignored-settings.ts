@@ -1,9 +1,9 @@
 // Finds stored settings that earlier davit releases accepted but this release rejects. These settings are left out of
 // the specifications that nodes receive. The coordinator logs them at start-up. Pure.
 
-import { specOf } from "../../facts/current-version.ts";
-import { ERROR_PAGE_STATUSES } from "../../model/ingress.ts";
-import { hostIpProblem } from "../../model/published-port.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { ERROR_PAGE_STATUSES } from "../../model/network/ingress.ts";
+import { hostIpProblem } from "../../model/network/published-port.ts";
 import type { State } from "../../model/world.ts";
 
 export type IgnoredSetting = { readonly service: string; readonly reason: string };

@@ -1,6 +1,6 @@
 // Defines validation errors for specifications, and combines them into one DavitError. Pure.
 
-import { DavitError, type ErrorCode, type ErrorDetail } from "../../model/errors.ts";
+import { DavitError, type ErrorCode, type ErrorDetail } from "../../base/errors.ts";
 
 export type ValidationError = ErrorDetail & { readonly code: ErrorCode };
 

@@ -2,40 +2,40 @@
 // Equivalent settings cause no change. Each step has a description and, if it changes something, an event. A dry run
 // returns the same steps. Pure.
 
-import { specOf } from "../../facts/current-version.ts";
-import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
-import { DavitError } from "../../model/errors.ts";
-import type { MissingItem } from "../../model/restore.ts";
-import { type ServiceSpec, type StackSpec, withImage } from "../../model/service-spec.ts";
-import type { DeployStepView } from "#contract/stacks.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { MissingItem } from "../../model/cluster/restore.ts";
+import { type ServiceSpec, type StackSpec, withImage } from "../../model/services/service-spec.ts";
+import type { DeployStepView } from "#contract/services/stacks.ts";
 import type { State } from "../../model/world.ts";
 import { dependentsToRestart, validateDependencies } from "../checks/check-dependencies.ts";
 import { checkStartable } from "../checks/check-startable.ts";
-import { validateCertificateReferences } from "../certificates.ts";
-import { dashboardOf } from "../../model/dashboard.ts";
+import { validateCertificateReferences } from "../network/certificates.ts";
+import { dashboardOf } from "../../facts/access/dashboard.ts";
 import { findDashboardConflicts } from "../checks/check-ingress.ts";
 import { checkStack } from "../checks/check-spec.ts";
-import type { Command, CommandContext } from "../command.ts";
-import { ChangeSet } from "../change-set.ts";
+import type { Command, CommandContext } from "../base/command.ts";
+import { ChangeSet } from "../base/change-set.ts";
 import {
   protectionWarnings,
   unlistedVolumeWarnings,
   serviceWarnings,
   missingStandbyWarnings,
   patternTokenWarnings,
-} from "./deploy-warnings.ts";
+} from "../warnings/deploy-warnings.ts";
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withPreviousFiles } from "./previous-files.ts";
-import { checkStoredFolders, withStoredImage } from "../images.ts";
-import { checkRequestedSize } from "../limits.ts";
-import { withMissingItemsResolved } from "../restore.ts";
-import { createAddressAllocator } from "../service-address.ts";
-import { assignPublishedPorts } from "../published-ports.ts";
-import { swappedVolumeWarnings } from "../checks/check-swapped-volumes.ts";
+import { checkStoredFolders, withStoredImage } from "../images/images.ts";
+import { checkRequestedSize } from "../access/limits.ts";
+import { withMissingItemsResolved } from "../cluster/restore.ts";
+import { createAddressAllocator } from "../network/service-address.ts";
+import { assignPublishedPorts } from "../network/published-ports.ts";
+import { swappedVolumeWarnings } from "../warnings/check-swapped-volumes.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
-import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
+import { globalVolumeWarnings } from "../warnings/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
 import { removeSecrets, removeUnlistedSecrets, resolveSecrets } from "./stack-secrets.ts";
 import { type DeployContext, addStep } from "./deployment.ts";
@@ -56,10 +56,10 @@ import {
   volumesFromBeforePreview,
   withoutOldDataOfKeptVolumes,
 } from "./deploy-volumes.ts";
-import { findKeptImage, keptImageWarnings } from "../../facts/rolled-back-images.ts";
-import { storeSecret } from "../secret-values.ts";
-import { namedConfigsOf } from "../../model/named-config.ts";
-import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../configs.ts";
+import { findKeptImage, keptImageWarnings } from "../../facts/services/rolled-back-images.ts";
+import { storeSecret } from "../access/secret-values.ts";
+import { namedConfigsOf } from "../../model/services/named-config.ts";
+import { addConfigEvent, servicesUsingConfig, storeConfigs } from "../services/configs.ts";
 
 export type DeployResult = {
   readonly stack: string;

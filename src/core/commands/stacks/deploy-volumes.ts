@@ -1,11 +1,11 @@
 // Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
 
-import { DavitError } from "../../model/errors.ts";
+import { DavitError } from "../../base/errors.ts";
 import type { Change, Service, Volume } from "../../model/records.ts";
-import type { VolumeSpec } from "../../model/service-spec.ts";
-import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
-import { formatRoundedDuration } from "../../facts/rollouts.ts";
-import { deepEqual } from "../../model/canonical.ts";
+import type { VolumeSpec } from "../../model/services/service-spec.ts";
+import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
+import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
+import { deepEqual } from "../../base/canonical.ts";
 import { volumeByName } from "../../model/world.ts";
 import { keptDataWarning } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
@@ -20,10 +20,10 @@ import {
 } from "../volumes/volume-settings.ts";
 import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
-import { formerServicesOf, mountsVolume } from "../../facts/volume-users.ts";
-import { expiresWithPreview } from "../../facts/preview-volumes.ts";
+import { formerServicesOf, mountsVolume } from "../../facts/volumes/volume-users.ts";
+import { expiresWithPreview } from "../../facts/volumes/preview-volumes.ts";
 import { editsAfter } from "../volumes/volume-edits.ts";
-import { copiesWith, pinOf } from "../../facts/copies.ts";
+import { copiesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { observe } from "../../volumes/observe.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { takeOverImageVolume } from "../volumes/host-data.ts";

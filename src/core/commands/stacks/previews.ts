@@ -1,13 +1,13 @@
 // Handles previews: temporary stacks that are removed automatically, together with their own (non-external) volumes. A
 // stack has no record, so the expiry time is stored on each of the preview's services and volumes. Pure.
 
-import type { DeployStepView } from "#contract/stacks.ts";
-import { DavitError } from "../../model/errors.ts";
+import type { DeployStepView } from "#contract/services/stacks.ts";
+import { DavitError } from "../../base/errors.ts";
 import type { Change, Service, Volume } from "../../model/records.ts";
-import type { StackSpec } from "../../model/service-spec.ts";
+import type { StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { ChangeSet } from "../change-set.ts";
-import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { type Command, type CommandOutcome, unchanged } from "../base/command.ts";
 import { nodesWithKeptData } from "../volumes/kept-volumes.ts";
 import { type DeployResult, removeStack } from "./deploy-stack.ts";
 

@@ -2,15 +2,20 @@
 // assets, so that a page that was loaded before the update still finds its scripts. Assets that were copied from
 // running tasks instead would be lost at a restart. Pure.
 
-import { currentVersion } from "../../facts/current-version.ts";
-import { phaseOf } from "../../facts/rollouts.ts";
-import { deepEqual } from "../../model/canonical.ts";
-import { FILE_VARIABLES, FILES_FOLDER, functionHas, PREVIOUS_FILES_FOLDER } from "../../model/function-files.ts";
-import type { FolderMount } from "../../model/mounts.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
+import { phaseOf } from "../../facts/services/rollouts.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import {
+  FILE_VARIABLES,
+  FILES_FOLDER,
+  functionHas,
+  PREVIOUS_FILES_FOLDER,
+} from "../../model/functions/function-files.ts";
+import type { FolderMount } from "../../model/services/mounts.ts";
 import type { Service } from "../../model/records.ts";
-import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
+import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import type { CommandContext } from "../command.ts";
+import type { CommandContext } from "../base/command.ts";
 
 /** These variables say which files are public. */
 const ASSET_VARIABLES = [FILE_VARIABLES.assets, FILE_VARIABLES.hashedAssets];

@@ -1,15 +1,15 @@
 // Records the project that a stack is deployed from. The cluster's record holds it, so it changes no service, and it
 // outlasts the services for as long as the stack has volumes. Pure.
 
-import type { StackInputs, StackProject, StackSpec } from "#contract/service-spec.ts";
-import type { RecordedProjectView } from "#contract/stacks.ts";
-import { clusterAfter, clusterOf } from "../../facts/nodes.ts";
-import { relationOf } from "../../facts/stack-projects.ts";
-import { deepEqual } from "../../model/canonical.ts";
-import { optionalField } from "../../model/optional-field.ts";
+import type { StackInputs, StackProject, StackSpec } from "#contract/services/service-spec.ts";
+import type { RecordedProjectView } from "#contract/services/stacks.ts";
+import { clusterAfter, clusterOf } from "../../facts/nodes/nodes.ts";
+import { relationOf } from "../../facts/stacks/stack-projects.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { optionalField } from "../../base/optional-field.ts";
 import type { Cluster } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import type { Command } from "../command.ts";
+import type { Command } from "../base/command.ts";
 
 export function recordedProjectOf(state: State, stack: string): RecordedProjectView | undefined {
   const recorded = projectsOfExistingStacks(state).find((entry) => entry.stack === stack);

@@ -2,30 +2,30 @@
 // returns to its previous version. Versions belong to the same deployment if they have the same creation time. A failed
 // migration and the updates that wait for it go back together, even if they are from different deployments. Pure.
 
-import type { DeployStepView } from "#contract/stacks.ts";
-import { rollbackWarnings } from "../../facts/rollback-warnings.ts";
-import { servicesAwaiting } from "../../facts/completion.ts";
-import { currentVersion } from "../../facts/current-version.ts";
-import { isPausedByFailure } from "../../facts/rollouts.ts";
-import { DavitError } from "../../model/errors.ts";
+import type { DeployStepView } from "#contract/services/stacks.ts";
+import { rollbackWarnings } from "../../facts/stacks/rollback-warnings.ts";
+import { servicesAwaiting } from "../../facts/services/completion.ts";
+import { currentVersion } from "../../facts/services/current-version.ts";
+import { isPausedByFailure } from "../../facts/services/rollouts.ts";
+import { DavitError } from "../../base/errors.ts";
 import type { Service } from "../../model/records.ts";
-import { isRunSkipped } from "../../model/scale.ts";
+import { isRunSkipped } from "../../facts/services/scale.ts";
 import { type State, versionKey } from "../../model/world.ts";
-import { ChangeSet } from "../change-set.ts";
+import { ChangeSet } from "../base/change-set.ts";
 import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";
-import type { Command } from "../command.ts";
-import { describeDigestChange } from "../image-digests.ts";
+import type { Command } from "../base/command.ts";
+import { describeDigestChange } from "../images/image-digests.ts";
 import {
   applyRollback,
   checkNothingRemoved,
   restartDependents,
   addRollbackConfirmation,
   alreadyBackNote,
-} from "../services.ts";
-import { rollbackTarget, versionsOf } from "../../facts/versions.ts";
+} from "../services/services.ts";
+import { rollbackTarget, versionsOf } from "../../facts/services/versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
-import { describeSpecChange, joinDifferences } from "./describe-change.ts";
-import { byName } from "../../model/compare.ts";
+import { describeSpecChange, joinDifferences } from "../services/describe-change.ts";
+import { byName } from "../../base/compare.ts";
 import { writtenFileWarnings } from "../volumes/volume-edits.ts";
 
 /** Throws `not_found` for an unknown stack, and `conflict` if no service can be rolled back. */

@@ -3,8 +3,8 @@
 
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
-import type { ChangeSet } from "../change-set.ts";
-import { eventOf } from "../command.ts";
+import type { ChangeSet } from "../base/change-set.ts";
+import { eventOf } from "../base/command.ts";
 
 /**
  * Cancels the volume's restore, if it has one. Returns the state without it. Further changes to the volume's backup

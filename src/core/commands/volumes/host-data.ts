@@ -1,11 +1,11 @@
 // Follows the data that davit cannot copy, in a host's folder or an image's VOLUME, when its host is replaced or a Compose
 // file gives it a name. Pure.
 
-import { folderPinsOf, nodeOfPin } from "../../facts/host-folders.ts";
-import { imageVolumePinsOf } from "../../facts/image-volumes.ts";
-import { clusterOf, putCluster } from "../../facts/nodes.ts";
+import { folderPinsOf, nodeOfPin } from "../../facts/volumes/host-folders.ts";
+import { imageVolumePinsOf } from "../../facts/volumes/image-volumes.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
-import type { FolderPin, ImageVolumePin } from "../../model/volume-pin.ts";
+import type { FolderPin, ImageVolumePin } from "../../model/volumes/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";

@@ -1,12 +1,12 @@
 // Handles per-replica volumes (`x-davit.per_replica`), where each replica of a service has its own volume. Resolves
 // which volume a command refers to, and reports the data that remains after scaling down. Pure.
 
-import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
-import { DavitError } from "../../model/errors.ts";
+import { perReplicaVolumesOf } from "../../facts/volumes/per-replica-volumes.ts";
+import { DavitError } from "../../base/errors.ts";
 import type { Volume } from "../../model/records.ts";
-import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, VolumeSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { findByNameOrId } from "../resolve.ts";
+import { findByNameOrId } from "../base/resolve.ts";
 
 /**
  * Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. For the per-replica

@@ -2,36 +2,36 @@
 // services start from the replica. This happens on request, or automatically if the replica is recent enough. The data
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
-import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
-import { isLost, nodeName } from "../../facts/nodes.ts";
-import { formatRoundedDuration } from "../../facts/rollouts.ts";
-import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
-import { checkNotBlocked, volumeBlockReason } from "../../facts/blocked-volumes.ts";
+import { confinedPatternsOf } from "../../facts/access/confined-stacks.ts";
+import { isLost, nodeName } from "../../facts/nodes/nodes.ts";
+import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
+import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/services/tasks.ts";
+import { checkNotBlocked, volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
 import {
   hasEarlierData,
   volumeReplicaOf,
   primaryNodeOf,
   replicationLagMs,
   oldDataNodesOf,
-} from "../../facts/volume-replicas.ts";
-import { DavitError } from "../../model/errors.ts";
-import type { NodeId, VolumeId } from "../../model/ids.ts";
+} from "../../facts/volumes/volume-replicas.ts";
+import { DavitError } from "../../base/errors.ts";
+import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { Volume } from "../../model/records.ts";
-import { matchesStack } from "../../model/stack-name.ts";
-import type { VolumeBackup } from "../../model/volume-backup.ts";
-import type { VolumePin } from "../../model/volume-pin.ts";
-import type { VolumeReplica } from "../../model/volume-replica.ts";
+import { matchesStack } from "../../model/services/stack-name.ts";
+import type { VolumeBackup } from "../../model/volumes/volume-backup.ts";
+import type { VolumePin } from "../../model/volumes/volume-pin.ts";
+import type { VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
 import { unfinishedSyncAdvice } from "../../volumes/data-advice.ts";
-import { type Command, type CommandOutcome, eventOf, unchanged, type Update } from "../command.ts";
+import { type Command, type CommandOutcome, eventOf, unchanged, type Update } from "../base/command.ts";
 import { isLastBackupGone } from "../../backups/presence.ts";
-import { ChangeSet } from "../change-set.ts";
+import { ChangeSet } from "../base/change-set.ts";
 import { endRestore } from "./end-restores.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
-import { mountedTogether } from "../../facts/volume-users.ts";
+import { mountedTogether } from "../../facts/volumes/volume-users.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
-import { copiesWith, copyOn, isDataMissing, nodesWith, pinOf } from "../../facts/copies.ts";
+import { copiesWith, copyOn, isDataMissing, nodesWith, pinOf } from "../../facts/volumes/copies.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { putPin, withFields } from "../../volumes/copy-list.ts";
 

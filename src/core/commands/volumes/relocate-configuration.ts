@@ -2,30 +2,30 @@
 // answers they move like data, because a task may still write as it stops. Otherwise the new node gets the sent files.
 // The scheduler runs this before each plan, so that a drain or a shutdown waits for the move. Pure.
 
-import { nodesWith, pinOf } from "../../facts/copies.ts";
-import { specOf } from "../../facts/current-version.ts";
-import { findUnmetConstraint } from "../../facts/node-constraints.ts";
-import { engineDownCondition, nodeName } from "../../facts/nodes.ts";
-import { volumeNames } from "../../facts/per-replica-volumes.ts";
-import { isConfiguration } from "../../facts/sent-files.ts";
-import { dataOf } from "../../facts/task-data.ts";
-import { isCompleted, isDownDuringEngineOutage, templateOf } from "../../facts/tasks.ts";
-import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volume-replicas.ts";
-import { transferOf } from "../../facts/volume-transfers.ts";
-import { byName } from "../../model/compare.ts";
+import { nodesWith, pinOf } from "../../facts/volumes/copies.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { findUnmetConstraint } from "../../facts/nodes/node-constraints.ts";
+import { engineDownCondition, nodeName } from "../../facts/nodes/nodes.ts";
+import { volumeNames } from "../../facts/volumes/per-replica-volumes.ts";
+import { isConfiguration } from "../../facts/volumes/sent-files.ts";
+import { dataOf } from "../../facts/volumes/task-data.ts";
+import { isCompleted, isDownDuringEngineOutage, templateOf } from "../../facts/services/tasks.ts";
+import { OLD_COPY_REASON, oldDataNodesOf } from "../../facts/volumes/volume-replicas.ts";
+import { transferOf } from "../../facts/volumes/volume-transfers.ts";
+import { byName } from "../../base/compare.ts";
 import { DraftState } from "../../model/draft-state.ts";
 import { nodeSupports } from "../../model/features.ts";
-import { type IdSource, type NodeId, idSourceFrom } from "../../model/ids.ts";
+import { type IdSource, type NodeId, idSourceFrom } from "../../base/ids.ts";
 import type { Change, EventDraft, Task, Volume } from "../../model/records.ts";
 import type { State, World } from "../../model/world.ts";
 import { unavailabilityOf } from "../../place/place.ts";
 import { bestNodeFor, partnerProblem } from "../../place/volume-move.ts";
-import { ClusterView } from "../../plan/cluster-view.ts";
+import { ClusterView } from "../../plan/view/cluster-view.ts";
 import { type ConfigurationGroup, configurationGroupOf } from "../../volumes/configuration-groups.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
-import { ChangeSet } from "../change-set.ts";
-import { type CommandOutcome, eventOf, outcomeOf } from "../command.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { type CommandOutcome, eventOf, outcomeOf } from "../base/command.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
 import { keepCompleted } from "./completed-services.ts";
 

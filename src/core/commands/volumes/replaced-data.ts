@@ -1,9 +1,9 @@
 // Keeps track of a volume's previous data after an import, restore or move has replaced it on a node. The previous data
 // becomes a separate, unused volume on the same node, so the usual commands can list, export and delete it. Pure.
 
-import type { NodeId, VolumeId } from "../../model/ids.ts";
+import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { Volume } from "../../model/records.ts";
-import type { ChangeSet } from "../change-set.ts";
+import type { ChangeSet } from "../base/change-set.ts";
 import { makeCurrent } from "../../volumes/make-current.ts";
 import { putPin } from "../../volumes/copy-list.ts";
 

@@ -3,11 +3,18 @@
 // swapping it into place. `VolumeReplicaController` executes the steps, and `promoteVolumeReplica` handles failover.
 // Pure.
 
-import { specOf } from "../../facts/current-version.ts";
-import { isLost } from "../../facts/nodes.ts";
-import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
-import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
-import { copyOn, createdNodesOf, isDataMissing, isGlobalService, nodesWith, pinOf } from "../../facts/copies.ts";
+import { specOf } from "../../facts/services/current-version.ts";
+import { isLost } from "../../facts/nodes/nodes.ts";
+import { volumeBlockReason } from "../../facts/volumes/blocked-volumes.ts";
+import { hasUnfinishedMove } from "../../facts/volumes/staging-volumes.ts";
+import {
+  copyOn,
+  createdNodesOf,
+  isDataMissing,
+  isGlobalService,
+  nodesWith,
+  pinOf,
+} from "../../facts/volumes/copies.ts";
 import {
   hasOtherDataOn,
   isAbandonedFirstCopy,
@@ -15,20 +22,20 @@ import {
   volumeReplicaOf,
   primaryNodeOf,
   oldDataNodesOf,
-} from "../../facts/volume-replicas.ts";
-import { NO_SPACE_REASON } from "../../facts/volume-transfers.ts";
-import { deepEqual } from "../../model/canonical.ts";
-import type { DataHistory } from "../../model/data-history.ts";
+} from "../../facts/volumes/volume-replicas.ts";
+import { NO_SPACE_REASON } from "../../facts/volumes/volume-transfers.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import type { DataHistory } from "../../model/volumes/data-history.ts";
 import { nodeSupports } from "../../model/features.ts";
-import type { NodeId, VolumeId } from "../../model/ids.ts";
+import type { NodeId, VolumeId } from "../../base/ids.ts";
 import type { Change, Node, Volume } from "../../model/records.ts";
-import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volume-replica.ts";
+import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../../model/volumes/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
-import { mayRunOn } from "../../facts/node-constraints.ts";
+import { mayRunOn } from "../../facts/nodes/node-constraints.ts";
 import { bestNodeFor } from "../../place/volume-move.ts";
-import { eventOf, unchanged, type Update } from "../command.ts";
-import { ChangeSet } from "../change-set.ts";
-import { mountsVolume, servicesMounting } from "../../facts/volume-users.ts";
+import { eventOf, unchanged, type Update } from "../base/command.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { mountsVolume, servicesMounting } from "../../facts/volumes/volume-users.ts";
 import { MAX_FAILED_TRIES, mustWaitForTransfer } from "./transfer-stages.ts";
 import { volumeGroupOf } from "../../volumes/volume-groups.ts";
 import { observe } from "../../volumes/observe.ts";

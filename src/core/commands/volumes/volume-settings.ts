@@ -2,15 +2,15 @@
 // volume's `backup` settings and replica settings (`copy`). That stack is the volume's owner or, if there is no owner,
 // the stack that set them. Other stacks only mount the volume. Pure.
 
-import { deepEqual } from "../../model/canonical.ts";
-import { optionalField } from "../../model/optional-field.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { optionalField } from "../../base/optional-field.ts";
 import type { Volume } from "../../model/records.ts";
-import type { VolumeSpec } from "../../model/service-spec.ts";
+import type { VolumeSpec } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import type { Unindexed } from "../change-set.ts";
-import { servicesMounting, stacksMounting } from "../../facts/volume-users.ts";
+import type { Unindexed } from "../base/change-set.ts";
+import { servicesMounting, stacksMounting } from "../../facts/volumes/volume-users.ts";
 import type { BackupHooks } from "../../protocol/backup-calls.ts";
-import { allSentFilesOf } from "../../model/sent-files.ts";
+import { allSentFilesOf } from "../../model/volumes/sent-files.ts";
 
 type Settings = {
   readonly labels: VolumeSpec["labels"];

@@ -1,11 +1,11 @@
 // Plans one job: advances its active runs (executions), starts new runs and prunes the run history. If an active run
 // needs a step, a new run starts only in a later planning pass, which sees that step's result. Pure.
 
-import { invariant } from "../../model/invariant.ts";
-import type { JobSpec, JobState, NextRunTime } from "../../model/job.ts";
-import { pruneTask, pruneOrphans } from "../prune.ts";
-import type { PlanBuilder } from "../plan-builder.ts";
-import type { ServiceSnapshot } from "../service-snapshot.ts";
+import { invariant } from "../../base/invariant.ts";
+import type { JobSpec, JobState, NextRunTime } from "../../model/services/job.ts";
+import { pruneTask, pruneOrphans } from "../tasks/prune.ts";
+import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import type { ServiceSnapshot } from "../view/service-snapshot.ts";
 import { finishRun, stopRunTasks, type JobContext, planRun } from "./run.ts";
 import { planNextRun } from "./starts.ts";
 

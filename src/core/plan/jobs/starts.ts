@@ -1,7 +1,7 @@
 // Starts a job's next run: on request, after a deployment, on schedule, or after other jobs have succeeded. The trigger
 // is marked as handled in the same commit that creates the run, so that no run starts twice. Pure.
 
-import { deploymentKey } from "../../facts/jobs.ts";
+import { deploymentKey } from "../../facts/services/jobs.ts";
 import {
   type JobRun,
   type JobSchedule,
@@ -9,10 +9,10 @@ import {
   MAX_MISSED_COUNT,
   type NextRunTime,
   type RunCause,
-} from "../../model/job.ts";
-import { isRunSkipped } from "../../model/scale.ts";
+} from "../../model/services/job.ts";
+import { isRunSkipped } from "../../facts/services/scale.ts";
 import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
-import { runningMigrationReason } from "../migrations.ts";
+import { runningMigrationReason } from "../tasks/migrations.ts";
 
 /** Scheduled times are whole seconds. */
 const SCHEDULE_RESOLUTION_MS = 1_000;

@@ -1,13 +1,13 @@
 // Decides what follows a failed update if the Compose file has no `failure_action`. The service returns to the version
 // that worked, unless that could harm data: an older program may not understand what a newer one has written. Pure.
 
-import { localDataOf } from "../../facts/task-data.ts";
-import { failedAttempts } from "../../facts/tasks.ts";
-import { deepEqual } from "../../model/canonical.ts";
+import { localDataOf } from "../../facts/volumes/task-data.ts";
+import { failedAttempts } from "../../facts/services/tasks.ts";
+import { deepEqual } from "../../base/canonical.ts";
 import type { ServiceVersion } from "../../model/records.ts";
-import type { Rollout } from "../../model/rollout.ts";
-import type { ClusterView } from "../cluster-view.ts";
-import type { EvaluatedTask, ServiceSnapshot } from "../service-snapshot.ts";
+import type { Rollout } from "../../model/services/rollout.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot } from "../view/service-snapshot.ts";
 
 export type FailureResponse =
   /** `writers` must stop at once, because their next attempt could change the data. */

@@ -1,9 +1,9 @@
 // Decides how a rollout treats sites. With `by_site` it updates one site at a time: first the main site, then the others
 // by name. It waits for an edge node that is offline only briefly, and only if that node's update has begun. Pure.
 
-import { MAIN_SITE } from "../../facts/sites.ts";
-import type { ClusterView } from "../cluster-view.ts";
-import { type EvaluatedTask, isHealthyOrCompleted, type Slot } from "../service-snapshot.ts";
+import { MAIN_SITE } from "../../facts/nodes/sites.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type Slot } from "../view/service-snapshot.ts";
 import type { SlotProgress } from "./task-sets.ts";
 
 /** Long enough for a reboot of a device or its router. */

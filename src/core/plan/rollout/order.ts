@@ -1,18 +1,18 @@
 // Decides whether a slot's new task starts before the old one stops, and says why not. If the Compose file makes no
 // choice, a server starts first wherever two of its tasks can run side by side. Pure.
 
-import type { UpdateOrderView } from "#contract/stacks.ts";
-import { plainPath } from "../../facts/host-folders.ts";
-import { usesDocker } from "../../facts/hostnames.ts";
-import { stopFirstReason } from "../../facts/stop-first.ts";
-import { localDataOf, placeOf } from "../../facts/task-data.ts";
+import type { UpdateOrderView } from "#contract/services/stacks.ts";
+import { plainPath } from "../../facts/volumes/host-folders.ts";
+import { usesDocker } from "../../facts/volumes/hostnames.ts";
+import { stopFirstReason } from "../../facts/services/stop-first.ts";
+import { localDataOf, placeOf } from "../../facts/volumes/task-data.ts";
 import { supports } from "../../model/features.ts";
-import type { NodeId } from "../../model/ids.ts";
-import { isProgram } from "../../model/program.ts";
-import type { TaskTemplate } from "../../model/service-spec.ts";
-import { chosenOrderOf } from "../../model/update-policy.ts";
-import type { ClusterView } from "../cluster-view.ts";
-import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { isProgram } from "../../model/services/program.ts";
+import type { TaskTemplate } from "../../model/services/service-spec.ts";
+import { chosenOrderOf } from "../../model/services/update-policy.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 
 /** `nodeId` is the node that was found to have room for both tasks. */
 export type SlotOrder = Pick<UpdateOrderView, "kind" | "reason"> & { readonly nodeId?: NodeId };

@@ -1,14 +1,14 @@
 // Applies changed resource limits and reservations to the running container where possible. The task keeps its
 // container, address and connections. If the engine rejects the change, the task is replaced. Pure.
 
-import { failedAttempts } from "../../facts/tasks.ts";
-import { deepEqual } from "../../model/canonical.ts";
-import type { ResourceAmounts, TaskTemplate } from "../../model/service-spec.ts";
+import { failedAttempts } from "../../facts/services/tasks.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import type { ResourceAmounts, TaskTemplate } from "../../model/services/service-spec.ts";
 import { describeMissingResources } from "../../place/node-usage.ts";
-import { reasonToMove } from "../moves.ts";
-import type { ClusterView } from "../cluster-view.ts";
-import type { PlanBuilder } from "../plan-builder.ts";
-import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
+import { reasonToMove } from "../tasks/moves.ts";
+import type { ClusterView } from "../view/cluster-view.ts";
+import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import type { EvaluatedTask, ServiceSnapshot, Slot } from "../view/service-snapshot.ts";
 
 /**
  * Whether an engine can apply this change without a new container. Engines can change an existing limit, but cannot

@@ -1,13 +1,13 @@
 // Plans a service's rollout from one version to another: the canary or blue-green trial, the batches and the monitor
 // period. One record holds the rollout's state, so the rollout continues after a coordinator restart. Pure.
 
-import { resolvedPolicyOf } from "../../facts/rollouts.ts";
-import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
-import { SKIPPED_PORT_WAIT_MS } from "../../model/service-spec.ts";
-import type { UpdatePolicy } from "../../model/update-policy.ts";
-import { runningMigrationReason } from "../migrations.ts";
-import type { PlanBuilder } from "../plan-builder.ts";
-import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
+import { resolvedPolicyOf } from "../../facts/services/rollouts.ts";
+import type { Rollout, RolloutState, UpdateStatus } from "../../model/services/rollout.ts";
+import { SKIPPED_PORT_WAIT_MS } from "../../model/services/service-spec.ts";
+import type { UpdatePolicy } from "../../model/services/update-policy.ts";
+import { runningMigrationReason } from "../tasks/migrations.ts";
+import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
 import { planBatch, makeRoomForNewTasks, slotProgress } from "./batch.ts";
 import { offlineNodesWithOldTasks, withOutdatedEdgeNodes } from "./by-site.ts";
 import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
@@ -18,10 +18,10 @@ import {
   failOnProgressDeadline,
   recordProgress,
 } from "./failures.ts";
-import { requiredPortsField } from "../required-ports.ts";
+import { requiredPortsField } from "../tasks/required-ports.ts";
 import { isCurrentRollout, type TaskSets, type SlotProgress } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
-import { ALL_HEALTHY, describeMonitoring } from "../../model/routine-progress.ts";
+import { ALL_HEALTHY, describeMonitoring } from "../../model/services/routine-progress.ts";
 
 const REACHED_LATE = "the update reached edge nodes after they came back";
 

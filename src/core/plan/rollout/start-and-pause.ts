@@ -2,10 +2,10 @@
 // which new tasks run alongside the old ones; rollbacks and forced restarts skip the trial. `service.rolloutRequest`
 // holds the user's requests, and `rollout.handledRequests` counts the requests that were already handled. Pure.
 
-import { runsBothVersions, isPaused, isPausedByFailure, phaseOf, isInProgress } from "../../facts/rollouts.ts";
-import type { Rollout, RolloutState } from "../../model/rollout.ts";
-import type { PlanBuilder } from "../plan-builder.ts";
-import type { ServiceSnapshot } from "../service-snapshot.ts";
+import { runsBothVersions, isPaused, isPausedByFailure, phaseOf, isInProgress } from "../../facts/services/rollouts.ts";
+import type { Rollout, RolloutState } from "../../model/services/rollout.ts";
+import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import type { ServiceSnapshot } from "../view/service-snapshot.ts";
 import { continuesUnderNewerChange, isCurrentRollout } from "./task-sets.ts";
 
 /** Creates the record of a new rollout to the current version. */

@@ -3,13 +3,13 @@
 // arrives. In the "trial" phase the new tasks are tested. In the "switched" phase they get all traffic, and the old
 // tasks are kept for a rollback. Pure.
 
-import { runsBothVersions, isPausedByFailure, phaseOf, trialSlotCount } from "../../facts/rollouts.ts";
-import type { Rollout } from "../../model/rollout.ts";
-import type { UpdatePolicy } from "../../model/update-policy.ts";
-import { MoveBudget, reasonToMove } from "../moves.ts";
-import type { PlanBuilder } from "../plan-builder.ts";
-import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
-import { planSlot } from "../slots.ts";
+import { runsBothVersions, isPausedByFailure, phaseOf, trialSlotCount } from "../../facts/services/rollouts.ts";
+import type { Rollout } from "../../model/services/rollout.ts";
+import type { UpdatePolicy } from "../../model/services/update-policy.ts";
+import { MoveBudget, reasonToMove } from "../tasks/moves.ts";
+import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../view/service-snapshot.ts";
+import { planSlot } from "../tasks/slots.ts";
 
 /** The slots of a rollout, grouped by progress. */
 export type SlotProgress = {

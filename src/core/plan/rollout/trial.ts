@@ -2,11 +2,11 @@
 // healthy for the configured time or a user promotes them. A canary update then continues in batches. A blue-green
 // update switches all traffic and keeps the old tasks for a while. Pure.
 
-import { formatRoundedDuration } from "../../facts/rollouts.ts";
-import type { Rollout } from "../../model/rollout.ts";
-import type { UpdatePolicy, UpdateStrategy } from "../../model/update-policy.ts";
-import type { PlanBuilder } from "../plan-builder.ts";
-import type { ServiceSnapshot } from "../service-snapshot.ts";
+import { formatRoundedDuration } from "../../facts/services/rollouts.ts";
+import type { Rollout } from "../../model/services/rollout.ts";
+import type { UpdatePolicy, UpdateStrategy } from "../../model/services/update-policy.ts";
+import type { PlanBuilder } from "../tasks/plan-builder.ts";
+import type { ServiceSnapshot } from "../view/service-snapshot.ts";
 import { isProgressDeadlineExceeded, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { type TaskSets, healthyOrCompletedSlots } from "./task-sets.ts";
 

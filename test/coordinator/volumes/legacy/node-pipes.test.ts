@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import type { HostStream } from "#coordinator/agent-client/host-stream.ts";
 import { RELAY_AFTER_FAILURE_MS, createNodePipe } from "#coordinator/volumes/legacy/node-pipes.ts";
 import type { Node } from "#core/model/records.ts";
-import { createKeyPair } from "#ssh/key-pair.ts";
+import { createKeyPair } from "#ssh/base/key-pair.ts";
 import { Shop } from "#test/core/commands/shop-with-data.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 import { silentLog } from "#test/fakes/silent-log.ts";

@@ -1,7 +1,7 @@
 // Tests what happens to a stack's volume when its Compose file declares the volume differently, or no longer has it.
 
 import { expect, test } from "vitest";
-import { rollbackService } from "#core/commands/services.ts";
+import { rollbackService } from "#core/commands/services/services.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";

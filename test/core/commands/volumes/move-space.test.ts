@@ -1,10 +1,10 @@
 // Tests that a move checks at its commit which old copies it would have to delete.
 
 import { expect, test } from "vitest";
-import { unchanged } from "#core/commands/command.ts";
+import { unchanged } from "#core/commands/base/command.ts";
 import { withOldCopyDeleted } from "#core/commands/volumes/move-space.ts";
-import { DavitError } from "#core/model/errors.ts";
-import { asId } from "#core/model/ids.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
 import { Shop } from "../shop-with-data.ts";
 import { allLists, pinFrom } from "#test/fakes/pins.ts";
 

@@ -7,7 +7,7 @@ import {
   volumesOnlyOn,
   findFormerNode,
   reassignVolumeData,
-} from "#core/commands/volumes/node-data.ts";
+} from "#core/commands/nodes/node-data.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { Shop } from "../shop-with-data.ts";
 import { pinFrom } from "#test/fakes/pins.ts";

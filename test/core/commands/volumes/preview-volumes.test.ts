@@ -3,12 +3,12 @@
 import { expect, test } from "vitest";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { removeExpiredPreview, withLifetime } from "#core/commands/stacks/previews.ts";
-import { unclaimedVolume } from "#core/commands/volumes/backup-sources.ts";
-import { asId } from "#core/model/ids.ts";
+import { unclaimedVolume } from "#core/commands/backups/backup-sources.ts";
+import { asId } from "#core/base/ids.ts";
 import { importVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { removeStaleData } from "#core/commands/volumes/volumes.ts";
-import { clusterOf } from "#core/facts/nodes.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
+import { clusterOf } from "#core/facts/nodes/nodes.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import { HistoryCluster } from "#test/coordinator/volumes/history-cluster.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";

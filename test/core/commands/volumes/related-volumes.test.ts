@@ -2,10 +2,10 @@
 
 import { expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { scaleService } from "#core/commands/services.ts";
+import { scaleService } from "#core/commands/services/services.ts";
 import { planEmptyStart } from "#core/commands/volumes/empty-start.ts";
-import { findByNameOrId } from "#core/commands/resolve.ts";
-import type { ServiceSpec } from "#core/model/service-spec.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 import { allLists } from "#test/fakes/pins.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
 import { promoteVolumeReplica } from "#core/commands/volumes/promote-volume-replica.ts";
 import { planVolumeReplicas } from "#core/commands/volumes/volume-replicas.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";

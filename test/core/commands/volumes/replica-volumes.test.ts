@@ -4,11 +4,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { scaleService } from "#core/commands/services.ts";
+import { scaleService } from "#core/commands/services/services.ts";
 import { moveVolume } from "#core/commands/volumes/volume-transfers.ts";
 import { removeVolume } from "#core/commands/volumes/volumes.ts";
-import type { Command } from "#core/commands/command.ts";
-import type { ServiceSpec, StackSpec, VolumeSpec } from "#core/model/service-spec.ts";
+import type { Command } from "#core/commands/base/command.ts";
+import type { ServiceSpec, StackSpec, VolumeSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
 import { recordUsedCopies } from "#core/volumes/used-copies.ts";

@@ -2,8 +2,8 @@
 
 import { expect, test } from "vitest";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
-import { sharedVolumeWarning } from "#core/commands/volumes/shared-volumes.ts";
-import type { ServiceMode, ServiceSpec } from "#core/model/service-spec.ts";
+import { sharedVolumeWarning } from "#core/commands/warnings/shared-volumes.ts";
+import type { ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB, WorldModel } from "#test/fakes/world-model.ts";

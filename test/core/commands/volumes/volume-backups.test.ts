@@ -4,11 +4,11 @@ import { expect, test } from "vitest";
 import { backupHooksOf } from "#core/commands/volumes/volume-settings.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
-import { nextDueMs, backupReadiness, startDueBackups } from "#core/commands/volumes/due-backups.ts";
-import { backUpVolume, restoreVolume, verifyBackup } from "#core/commands/volumes/volume-backups.ts";
-import type { NodeId } from "#core/model/ids.ts";
-import type { BackupSpec } from "#core/model/service-spec.ts";
-import type { VolumeBackup } from "#core/model/volume-backup.ts";
+import { nextDueMs, backupReadiness, startDueBackups } from "#core/commands/backups/due-backups.ts";
+import { backUpVolume, restoreVolume, verifyBackup } from "#core/commands/backups/volume-backups.ts";
+import type { NodeId } from "#core/base/ids.ts";
+import type { BackupSpec } from "#core/model/services/service-spec.ts";
+import type { VolumeBackup } from "#core/model/volumes/volume-backup.ts";
 import type { State, World } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { Shop } from "../shop-with-data.ts";
@@ -17,7 +17,7 @@ import {
   claimRepository,
   recordBackup,
   recordRunFailure,
-} from "#core/commands/volumes/backup-results.ts";
+} from "#core/commands/backups/backup-results.ts";
 import { pinFrom } from "#test/fakes/pins.ts";
 
 const HOUR_MS = 3_600_000;

@@ -2,12 +2,12 @@
 // volume starts with stale data.
 
 import { describe, expect, test } from "vitest";
-import { volumeDeletionViews } from "#api/volumes/volume-views.ts";
+import { volumeDeletionViews } from "#api/views/volumes/volume-views.ts";
 import { deployStack, removeStack } from "#core/commands/stacks/deploy-stack.ts";
-import { removeNode } from "#core/commands/nodes.ts";
+import { removeNode } from "#core/commands/nodes/nodes.ts";
 import { recordDataDeleted, recordDeletionFailure } from "#core/commands/volumes/volume-deletions.ts";
-import type { PendingDataDeletion } from "#core/model/host-leftovers.ts";
-import { reassignVolumeData } from "#core/commands/volumes/node-data.ts";
+import type { PendingDataDeletion } from "#core/model/nodes/host-leftovers.ts";
+import { reassignVolumeData } from "#core/commands/nodes/node-data.ts";
 import { applyChanges } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";

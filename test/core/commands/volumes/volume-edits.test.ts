@@ -1,18 +1,18 @@
 // Tests which files of a writable `./file` the tasks get after edits, partial deployments and rollbacks.
 
 import { expect, test } from "vitest";
-import { hashBytes } from "#cli/compose-disk.ts";
-import type { Command } from "#core/commands/command.ts";
+import { hashBytes } from "#compose/local/read-file.ts";
+import type { Command } from "#core/commands/base/command.ts";
 import { deployPartOfStack, deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
-import { filesForTask } from "#core/facts/sent-files.ts";
-import { encodeFolder } from "#core/model/folder-contents.ts";
-import { sentPartsOf } from "#core/model/sent-files.ts";
+import { filesForTask } from "#core/facts/volumes/sent-files.ts";
+import { encodeFolder } from "#core/model/volumes/folder-contents.ts";
+import { sentPartsOf } from "#core/model/volumes/sent-files.ts";
 import { applyChanges, volumeByName } from "#core/model/world.ts";
 import { commandContext } from "#test/fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "#test/fakes/stacks.ts";
 import { initialState } from "#test/fakes/world-model.ts";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 
 /** The text is also the digest. */
 function stackWith(text: string, fields: object = { digest: text, isEdit: true }, names = ["web", "cron"]) {

@@ -11,12 +11,12 @@ import {
   recordTransferFailure,
 } from "#core/commands/volumes/transfer-stages.ts";
 import { importVolume, moveVolume } from "#core/commands/volumes/volume-transfers.ts";
-import { backupReadiness } from "#core/commands/volumes/due-backups.ts";
+import { backupReadiness } from "#core/commands/backups/due-backups.ts";
 import { nextReplicaAction } from "#core/commands/volumes/volume-replicas.ts";
 import { useVolumeData } from "#core/commands/volumes/use-volume-data.ts";
 import { abandonVolumeData } from "#core/commands/volumes/volumes.ts";
-import { asId } from "#core/model/ids.ts";
-import type { VolumeTransfer } from "#core/model/volume-transfer.ts";
+import { asId } from "#core/base/ids.ts";
+import type { VolumeTransfer } from "#core/model/volumes/volume-transfer.ts";
 import type { State, World } from "#core/model/world.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";

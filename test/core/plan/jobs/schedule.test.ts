@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { idSourceFrom } from "#core/model/ids.ts";
+import { idSourceFrom } from "#core/base/ids.ts";
 import { plan } from "#core/plan/plan.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
 import { EACH_MINUTE, Jobs, MINUTE_MS } from "./jobs-model.ts";

@@ -1,9 +1,9 @@
 // Tests that davit does not choose a version again from which a user has rolled back.
 
 import { expect, test } from "vitest";
-import { rollbackService, scaleService } from "#core/commands/services.ts";
+import { rollbackService, scaleService } from "#core/commands/services/services.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";
-import { stopService } from "#core/commands/stop-start.ts";
+import { stopService } from "#core/commands/services/stop-start.ts";
 import { VERSION_HISTORY_LIMIT } from "#core/model/records.ts";
 import { StackModel } from "#test/fakes/stack-model.ts";
 import { serviceOf } from "#test/fakes/stacks.ts";

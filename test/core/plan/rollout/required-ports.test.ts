@@ -1,11 +1,11 @@
 // Tests which ports the tasks of an update must listen on, and the problem of a route whose port is closed.
 
 import { expect, test } from "vitest";
-import { progressView } from "#api/progress.ts";
-import { serviceViews } from "#api/service-views.ts";
+import { progressView } from "#api/views/services/progress.ts";
+import { serviceViews } from "#api/views/services/service-views.ts";
 import { taskAssignment } from "#core/assignments/assignments.ts";
-import type { PortSpec } from "#core/model/service-spec.ts";
-import type { UpdatePolicy } from "#core/model/update-policy.ts";
+import type { PortSpec } from "#core/model/services/service-spec.ts";
+import type { UpdatePolicy } from "#core/model/services/update-policy.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 import { CANARY, GREEN, rollout, tasksOfVersion } from "./trial-fixtures.ts";
 

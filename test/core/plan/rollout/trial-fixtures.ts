@@ -3,8 +3,8 @@
 
 import { expect } from "vitest";
 import type { Task } from "#core/model/records.ts";
-import type { Rollout } from "#core/model/rollout.ts";
-import type { UpdatePolicy, UpdateStrategy } from "#core/model/update-policy.ts";
+import type { Rollout } from "#core/model/services/rollout.ts";
+import type { UpdatePolicy, UpdateStrategy } from "#core/model/services/update-policy.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 
 export const four = { kind: "replicated", replicas: 4 } as const;

@@ -2,7 +2,7 @@
 // end by checking that planning again changes nothing.
 
 import { describe, expect, test } from "vitest";
-import { asId } from "#core/model/ids.ts";
+import { asId } from "#core/base/ids.ts";
 import { template, WorldModel } from "#test/fakes/world-model.ts";
 import {
   CANARY,

@@ -3,9 +3,9 @@
 // reported as active, so none is scaled down by mistake. Only scale-to-zero services have the field `waking`, which
 // lists the ports on which a new connection scales the service up.
 
-import { reasonOf } from "#core/model/errors.ts";
-import type { ServiceId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { ServiceId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import { Loop } from "#ports/loop.ts";

@@ -2,7 +2,7 @@
 // cluster's zone or forwards it to the host's resolvers.
 
 import type { Clock } from "#ports/clock.ts";
-import { listenOnUdp } from "../udp-server.ts";
+import { listenOnUdp } from "../../os/udp-server.ts";
 import { ClientQuota } from "./client-quota.ts";
 import type { Forwarder } from "./forwarder.ts";
 import { withLengthPrefix, TcpMessageReader } from "./forwarder.ts";

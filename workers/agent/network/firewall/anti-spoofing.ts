@@ -2,7 +2,7 @@
 // port belongs to, and adds anti-spoofing rules for that port. A port here is a network interface on the bridge, not a
 // TCP or UDP port. A port stays unrestricted while it cannot be identified or Docker does not respond.
 
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { NetworkMember } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { planAntiSpoofing, type BridgePort } from "./anti-spoofing-rules.ts";

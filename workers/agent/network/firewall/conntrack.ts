@@ -7,13 +7,13 @@
 // taken over the entry in between, that connection is reset. So the agent lets the entries of closed connections
 // expire, and drops the SYN-ACK of a connection attempt while it deletes the attempt's entry.
 
-import { contains, parseCidr } from "#core/model/ip-address.ts";
-import { DavitError } from "#core/model/errors.ts";
-import type { ServiceId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import { contains, parseCidr } from "#core/base/ip-address.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { ServiceId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { ConnectionCounter, NetworkView } from "#ports/node-network.ts";
-import { type CommandResult, type RunHostCommand, runOrThrow } from "../run-command.ts";
-import { activeEndpoints } from "./balance.ts";
+import { type CommandResult, type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
+import { activeEndpoints } from "../base/balance.ts";
 import { ACTIVITY_MARK } from "./names.ts";
 
 /**

@@ -4,7 +4,7 @@
 // mode lets the traffic through. This module has no side effects; linux-host.ts reads the host's rules.
 
 import { BRIDGE } from "../../plan/types.ts";
-import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
 import { ACCEPTED_MARK } from "./names.ts";
 
 type OutputByProgram = Readonly<Partial<Record<IptablesProgram, string>>>;

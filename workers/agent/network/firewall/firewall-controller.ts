@@ -2,18 +2,18 @@
 // the difference in one transaction, and recreates the table if another program removed or edited it. It also tracks changes to
 // the containers' bridge and its ports.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { nodesInSiteOf } from "#core/mesh/paths.ts";
-import type { MeshNode } from "#core/model/routes.ts";
+import type { MeshNode } from "#core/model/network/routes.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { CheckSchedule } from "../check-schedule.ts";
-import { VXLAN_LINK, WIREGUARD_LINK } from "../mesh/names.ts";
-import { activeEndpoints, startingEndpoints } from "./balance.ts";
+import { CheckSchedule } from "../base/check-schedule.ts";
+import { VXLAN_LINK, WIREGUARD_LINK } from "../base/mesh-names.ts";
+import { activeEndpoints, startingEndpoints } from "../base/balance.ts";
 import type { BridgeRepair } from "./bridge-repair.ts";
 import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";

@@ -2,13 +2,13 @@
 // forwarded, and limit access to the host. Unknown traffic is dropped, so a node with outdated rules allows less, never
 // more. Pure.
 
-import { usesHostGateway } from "#core/facts/host-gateway.ts";
+import { usesHostGateway } from "#core/facts/network/host-gateway.ts";
 import { TUNNEL_PORT } from "#core/model/records.ts";
 import { PEER_IMAGE_PORT } from "#core/protocol/image-calls.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { DNS_FALLBACK_PORT } from "../dns/dns-controller.ts";
-import { PEER_MARK_BASE } from "../mesh/names.ts";
+import { PEER_MARK_BASE } from "../base/mesh-names.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import { MATCH_PUBLISHED_PORT } from "./membership.ts";
 import { ACCEPTED_MARK } from "./names.ts";

@@ -3,7 +3,7 @@
 // while idle. A watcher only signals that a check is needed, not what changed.
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { backoffMs } from "#core/model/backoff.ts";
+import { backoffMs } from "#core/base/backoff.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { type ForeignEdits, MARKER_TABLE } from "./foreign-edits.ts";

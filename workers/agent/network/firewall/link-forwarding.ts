@@ -3,7 +3,7 @@
 // does not change them, because the administrator may have switched forwarding off to keep the host from routing
 // between its networks. Pure.
 
-import { parseIpv4 } from "#core/model/ip-address.ts";
+import { parseIpv4 } from "#core/base/ip-address.ts";
 
 type Route = { readonly link: string; readonly destination: number; readonly mask: number; readonly metric: number };
 

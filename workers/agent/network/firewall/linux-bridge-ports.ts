@@ -4,12 +4,12 @@
 
 import { readdir } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { ContainerEngine, EngineNetwork, NetworkMember } from "#ports/container-engine.ts";
 import type { Log } from "#ports/log.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { gatewayOf } from "#core/model/subnets.ts";
-import type { CommandResult, RunHostCommand } from "../run-command.ts";
+import { gatewayOf } from "#core/model/network/subnets.ts";
+import type { CommandResult, RunHostCommand } from "../../os/run-command.ts";
 import { loadRules, readBridgeIndex, readKernelFile } from "./linux-host.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 import type { BridgeRepairHost } from "./bridge-repair.ts";

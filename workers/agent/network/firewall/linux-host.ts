@@ -3,12 +3,12 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { readdir, writeFile } from "node:fs/promises";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import { tryRead } from "#disk/read-file.ts";
 import type { Clock } from "#ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
-import { type RunHostCommand, runOrThrow } from "../run-command.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../base/mesh-names.ts";
+import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";

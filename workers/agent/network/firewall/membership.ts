@@ -4,7 +4,7 @@
 // destination address. All nodes have the same sets, so a connection is checked at both ends. An unknown address can
 // reach nothing. Pure.
 
-import { networksOfEndpoint, type ServiceRoutes } from "#core/model/routes.ts";
+import { networksOfEndpoint, type ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NetworkView } from "#ports/node-network.ts";
 import { setElements, networkSetName, objectName } from "./rule-inputs.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";

@@ -1,9 +1,9 @@
 // Plans a node's complete nftables table from its network view. It combines load balancing (service-chains.ts), NAT and
 // marks (translation.ts), network membership (membership.ts) and the filter chains (isolation-rules.ts). Pure.
 
-import { bindablePorts, isAnyAddress } from "#core/model/published-port.ts";
+import { bindablePorts, isAnyAddress } from "#core/model/network/published-port.ts";
 import type { NetworkView } from "#ports/node-network.ts";
-import { PEER_MARK_BASE, tunnelMacAddress } from "../mesh/names.ts";
+import { PEER_MARK_BASE, tunnelMacAddress } from "../base/mesh-names.ts";
 import { planServiceChains } from "./service-chains.ts";
 import { setElements, hex, type HostNetworkInfo, type NodeAddresses, nodeAddresses } from "./rule-inputs.ts";
 import { verdictChains, isolationChains } from "./isolation-rules.ts";

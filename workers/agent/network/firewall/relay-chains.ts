@@ -4,8 +4,8 @@
 
 import type { NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { RELAY_ADDRESS, RELAY_SOURCES, relayedPorts, SUBSTITUTE_ADDRESS } from "../ipv6/relay-plan.ts";
-import { PUBLISHED_MARK, VXLAN_LINK } from "../mesh/names.ts";
+import { RELAY_ADDRESS, RELAY_SOURCES, relayedPorts, SUBSTITUTE_ADDRESS } from "../base/ipv6-relay-plan.ts";
+import { PUBLISHED_MARK, VXLAN_LINK } from "../base/mesh-names.ts";
 import { hex } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
 

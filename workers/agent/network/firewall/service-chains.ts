@@ -4,13 +4,13 @@
 // rejected. If the service is scaled to zero, its connections go to the activator instead. The activator is a listener
 // in the agent that holds the connections until a task is ready. Pure.
 
-import { bindablePorts, isAnyAddress, type PublishedPort } from "#core/model/published-port.ts";
-import type { Endpoint, ServiceRoutes } from "#core/model/routes.ts";
+import { bindablePorts, isAnyAddress, type PublishedPort } from "#core/model/network/published-port.ts";
+import type { Endpoint, ServiceRoutes } from "#core/model/network/routes.ts";
 import type { WakeListener, NetworkView } from "#ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { PUBLISHED_MARK } from "../mesh/names.ts";
-import { entryEndpoints } from "../site-preference.ts";
-import { type BalanceRule, balanceRules, activeEndpoints, startingEndpoints } from "./balance.ts";
+import { PUBLISHED_MARK } from "../base/mesh-names.ts";
+import { entryEndpoints } from "../base/site-preference.ts";
+import { type BalanceRule, balanceRules, activeEndpoints, startingEndpoints } from "../base/balance.ts";
 import { hex, networkSetName, objectName, setElements } from "./rule-inputs.ts";
 import { callerSetName } from "./membership.ts";
 import { ACTIVITY_MARK } from "./names.ts";

@@ -4,7 +4,7 @@
 // have no other way back, the source address is changed to the node's address. Has no side effects.
 
 import { BRIDGE } from "../../plan/types.ts";
-import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress } from "../mesh/names.ts";
+import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress } from "../base/mesh-names.ts";
 import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";

@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { INGRESS_UNIT } from "./proxy-unit.ts";
-import { UNANSWERED_STATUS } from "./render-second-pass.ts";
+import { UNANSWERED_STATUS } from "./config/render-second-pass.ts";
 
 /** One request. */
 export type AccessLine = {

@@ -1,7 +1,7 @@
 // Finds the backend or certificate that makes HAProxy reject the configuration. The caller omits that backend or
 // certificate, so the other routes keep working, and reports the reason. Pure.
 
-import { routeBackendOf } from "./hold.ts";
+import { routeBackendOf } from "./config/hold.ts";
 
 export type ConfigErrorSource =
   | { readonly kind: "backend"; readonly name: string; readonly reason: string }

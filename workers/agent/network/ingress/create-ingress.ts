@@ -6,12 +6,12 @@ import type { Hasher } from "#ports/hasher.ts";
 import type { Log } from "#ports/log.ts";
 import { readIpv6Addresses } from "../../host/ipv6-addresses.ts";
 import { cgroupOf, createPortOwnerLookup, readListeners } from "../../host/listening.ts";
-import type { RunHostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../../os/run-command.ts";
 import { createIngressFiles } from "./ingress-files.ts";
 import { IngressController } from "./ingress-controller.ts";
 import { createProxySocket } from "./proxy-socket.ts";
 import { ProxyUnit, UNIT_DIRECTORY } from "./proxy-unit.ts";
-import type { IngressPaths } from "./render-config.ts";
+import type { IngressPaths } from "./config/render-config.ts";
 
 /** `stateDir` is the agent's state directory. */
 export function createIngress(deps: {

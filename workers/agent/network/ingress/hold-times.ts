@@ -1,8 +1,8 @@
 // Remembers since when each route has held its requests, and decides what may not wait for ever for the gap's end.
 
 import type { NetworkView } from "#ports/node-network.ts";
-import { HOLD_MS } from "./hold.ts";
-import { type ProxyConfig, proxyConfig } from "./proxy-config.ts";
+import { HOLD_MS } from "./config/hold.ts";
+import { type ProxyConfig, proxyConfig } from "./config/proxy-config.ts";
 
 export class HoldTimes {
   /** By the ID of the service. */

@@ -3,9 +3,9 @@
 // deny rules still apply.
 
 import { existsSync } from "node:fs";
-import type { RunHostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../../os/run-command.ts";
 
-/** A join writes this script on a host with plain iptables rules. The path must match that in src/ssh/paths.ts. */
+/** A join writes this script on a host with plain iptables rules. The path must match that in src/ssh/base/paths.ts. */
 const IPTABLES_SCRIPT_FILE = "/usr/local/lib/davit/open-iptables";
 const UFW_COMMENT = "davit-ingress";
 const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];

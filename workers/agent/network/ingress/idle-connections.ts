@@ -1,9 +1,9 @@
 // Closes the ingress proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task
 // stops only when it has no open connections, so idle connections would delay its shutdown.
 
-import { backoffMs } from "#core/model/backoff.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import type { SerialQueue } from "#core/model/serial-queue.ts";
+import { backoffMs } from "#core/base/backoff.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import type { SerialQueue } from "#core/base/serial-queue.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { RunningProxy } from "./running-proxy.ts";

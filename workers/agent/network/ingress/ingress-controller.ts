@@ -3,25 +3,25 @@
 // problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
 // backends at run time, so routes get their backends from a pool that includes spare backends.
 
-import { WAITS_FOR_RELOAD } from "#core/facts/legacy-texts.ts";
+import { WAITS_FOR_RELOAD } from "#core/facts/services/legacy-texts.ts";
 import type { Clock, Timer } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import type { ServiceId } from "#core/model/ids.ts";
-import type { ServiceRoutes } from "#core/model/routes.ts";
+import type { ServiceId } from "#core/base/ids.ts";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
-import { deepEqual } from "#core/model/canonical.ts";
-import { reasonOf } from "#core/model/errors.ts";
-import { needsReload, routeKey, type TrustedProxies } from "#core/model/ingress.ts";
-import type { NodeTrafficStats } from "#core/model/traffic-stats.ts";
-import { SerialQueue } from "#core/model/serial-queue.ts";
-import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./dashboard-backend.ts";
+import { deepEqual } from "#core/base/canonical.ts";
+import { reasonOf } from "#core/base/errors.ts";
+import { needsReload, routeKey, type TrustedProxies } from "#core/model/network/ingress.ts";
+import type { NodeTrafficStats } from "#core/model/network/traffic-stats.ts";
+import { SerialQueue } from "#core/base/serial-queue.ts";
+import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./config/dashboard-backend.ts";
 import { IdleConnectionCloser } from "./idle-connections.ts";
 import type { IngressFiles } from "./ingress-files.ts";
-import { EMPTY_POOL, type BackendPool, planBackendPool } from "./backend-pool.ts";
-import { challengesMap, healthMap, renderMap, routesMap } from "./maps.ts";
+import { EMPTY_POOL, type BackendPool, planBackendPool } from "./config/backend-pool.ts";
+import { challengesMap, healthMap, renderMap, routesMap } from "./config/maps.ts";
 import type { ProxySocket } from "./proxy-socket.ts";
 import type { ProxyUnit } from "./proxy-unit.ts";
-import { backendInput, DEFAULT_BACKEND_INPUT } from "./render-backend.ts";
+import { backendInput, DEFAULT_BACKEND_INPUT } from "./config/render-backend.ts";
 import {
   backendSignature,
   CERTIFICATE_LIST,
@@ -33,7 +33,7 @@ import {
   type IngressPaths,
   renderConfig,
   ROUTES_MAP,
-} from "./render-config.ts";
+} from "./config/render-config.ts";
 import { TrafficCounters } from "./traffic-counters.ts";
 import type { BackendSample, Workers } from "./parse-runtime.ts";
 import { ProxyConfigValidator } from "./config-validator.ts";
@@ -44,7 +44,7 @@ import {
   type SyncResult,
   type SyncTarget,
 } from "./running-proxy.ts";
-import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
+import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./config/proxy-config.ts";
 import { decidePorts, describeHolders, type PortHolder, PROXY_PORTS } from "./port-claim.ts";
 import { HoldTimes } from "./hold-times.ts";
 

@@ -3,7 +3,7 @@
 
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { readIfExists, writeDurably } from "../../state/disk.ts";
+import { readIfExists, writeDurably } from "../../os/disk.ts";
 
 export interface IngressFiles {
   /** Returns undefined if the file does not exist. */

@@ -1,7 +1,7 @@
 // Parses the output of HAProxy's runtime API: workers, servers, maps, certificates and statistics. Pure.
 
-import type { TrafficCounts, TrafficStats } from "#core/model/traffic-stats.ts";
-import type { ProxyMap } from "./maps.ts";
+import type { TrafficCounts, TrafficStats } from "#core/model/network/traffic-stats.ts";
+import type { ProxyMap } from "./config/maps.ts";
 
 /** A server entry of an HAProxy backend. */
 export type ServerSlot = {

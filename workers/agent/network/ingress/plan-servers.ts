@@ -1,12 +1,12 @@
 // Plans the HAProxy runtime commands that turn the current servers of an HAProxy process into the desired servers. New
 // servers are enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
 
-import { DASHBOARD_BACKEND } from "./dashboard-backend.ts";
-import { HTTPS_BACKEND } from "./render-config.ts";
-import { SECOND_PASS_BACKENDS } from "./render-second-pass.ts";
+import { DASHBOARD_BACKEND } from "./config/dashboard-backend.ts";
+import { HTTPS_BACKEND } from "./config/render-config.ts";
+import { SECOND_PASS_BACKENDS } from "./config/render-second-pass.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
-import type { ProxyServer } from "./proxy-config.ts";
-import { isHoldBackend, routeBackendOf } from "./hold.ts";
+import type { ProxyServer } from "./config/proxy-config.ts";
+import { isHoldBackend, routeBackendOf } from "./config/hold.ts";
 
 /** The backends whose server is a Unix socket and never changes. HAProxy 2.4.0 also lists its own, MASTER. */
 const FIXED_BACKENDS: ReadonlySet<string> = new Set([

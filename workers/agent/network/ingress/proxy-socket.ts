@@ -2,7 +2,7 @@
 // reads only the first line.
 
 import { createConnection } from "node:net";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 
 /** Timeout for a response. A proxy that takes longer is hung or reloading. */
 const RESPONSE_TIMEOUT_MS = 5_000;

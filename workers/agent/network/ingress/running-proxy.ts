@@ -2,14 +2,14 @@
 // no state, so restarts of the agent or the proxy do not matter.
 
 import { X509Certificate } from "node:crypto";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { ServiceId } from "#core/model/ids.ts";
-import type { BackendPool } from "./backend-pool.ts";
-import { backendNamesByRoute } from "./dashboard-backend.ts";
-import { backendOfMapValue, challengesMap, healthMap, type ProxyMap, routesMap } from "./maps.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { ServiceId } from "#core/base/ids.ts";
+import type { BackendPool } from "./config/backend-pool.ts";
+import { backendNamesByRoute } from "./config/dashboard-backend.ts";
+import { backendOfMapValue, challengesMap, healthMap, type ProxyMap, routesMap } from "./config/maps.ts";
 import { planServers, planIdleClose, planDeregistration, type ServerCommands, planHolds } from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
-import { CERTIFICATE_LIST, CHALLENGES_MAP, HEALTH_MAP, type IngressPaths, ROUTES_MAP } from "./render-config.ts";
+import { CERTIFICATE_LIST, CHALLENGES_MAP, HEALTH_MAP, type IngressPaths, ROUTES_MAP } from "./config/render-config.ts";
 import {
   type BackendSample,
   infoField,
@@ -23,7 +23,7 @@ import {
   type RunningServers,
   type Workers,
 } from "./parse-runtime.ts";
-import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./proxy-config.ts";
+import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./config/proxy-config.ts";
 
 /** Maximum payload of one command. HAProxy reads a command and its payload into one 16 KiB buffer. */
 const MAX_PAYLOAD_BYTES = 12_000;

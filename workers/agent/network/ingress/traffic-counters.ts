@@ -11,8 +11,8 @@ import {
   NO_TRAFFIC,
   type NodeTrafficStats,
   sumTrafficStats,
-} from "#core/model/traffic-stats.ts";
-import type { Counters } from "#core/model/usage-counters.ts";
+} from "#core/model/network/traffic-stats.ts";
+import type { Counters } from "#core/model/nodes/usage-counters.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./parse-runtime.ts";
 

@@ -2,13 +2,13 @@
 // relay-plan.ts). A host without a reachable IPv6 address gets no sockets. A port that cannot be opened is reported, and
 // blocks nothing else.
 
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
 import type { NetworkController, NetworkView } from "#ports/node-network.ts";
 import type { Ipv6Address } from "../../host/ipv6-addresses.ts";
 import { KernelWatch } from "../firewall/kernel-watch.ts";
-import { portName, relayedPorts } from "./relay-plan.ts";
+import { portName, relayedPorts } from "../base/ipv6-relay-plan.ts";
 import { TcpRelay } from "./tcp-relay.ts";
 import { UdpRelay } from "./udp-relay.ts";
 

@@ -3,7 +3,7 @@
 
 import { connect, createServer, type Socket } from "node:net";
 import type { Log } from "#ports/log.ts";
-import { RELAY_ADDRESS, relaySourceOf } from "./relay-plan.ts";
+import { RELAY_ADDRESS, relaySourceOf } from "../base/ipv6-relay-plan.ts";
 
 /** The limit for all ports of a node together. It keeps clients from using up the agent's memory and descriptors. */
 const MAX_CONNECTIONS = 4_096;

@@ -2,8 +2,8 @@
 // its own, so that the task's replies find their way back.
 
 import type { Clock } from "#ports/clock.ts";
-import { listenOnUdp, trySend } from "../udp-server.ts";
-import { RELAY_ADDRESS, relaySourceOf } from "./relay-plan.ts";
+import { listenOnUdp, trySend } from "../../os/udp-server.ts";
+import { RELAY_ADDRESS, relaySourceOf } from "../base/ipv6-relay-plan.ts";
 
 /** The limit for all ports of a node together. Beyond it, the flow that has been silent longest is forgotten. */
 const MAX_FLOWS = 4_096;

@@ -11,7 +11,7 @@ import {
   ROUTE_PROTOCOL,
   VXLAN_ID,
   VXLAN_LINK,
-} from "./names.ts";
+} from "../base/mesh-names.ts";
 import type { MeshPlan, WireguardPeer } from "./plan-mesh.ts";
 import type { LinkState, MeshState, WireguardState } from "./read-state.ts";
 

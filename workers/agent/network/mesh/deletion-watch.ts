@@ -5,7 +5,7 @@
 
 import type { Clock } from "#ports/clock.ts";
 import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
-import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "./names.ts";
+import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "../base/mesh-names.ts";
 
 export const ROUTING_DELETIONS: Monitor = {
   argv: ["ip", "-4", "monitor", "rule", "route", "link", "address", "netconf"],

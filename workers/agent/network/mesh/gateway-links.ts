@@ -5,10 +5,10 @@
 
 import type { Clock } from "#ports/clock.ts";
 import type { Log } from "#ports/log.ts";
-import { readIfExists } from "../../state/disk.ts";
-import { type RunHostCommand, runOrThrow } from "../run-command.ts";
-import { writeIfChanged } from "./files.ts";
-import { WIREGUARD_LINK } from "./names.ts";
+import { readIfExists } from "../../os/disk.ts";
+import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
+import { writeIfChanged } from "../../os/files.ts";
+import { WIREGUARD_LINK } from "../base/mesh-names.ts";
 import type { WireguardPeer } from "./plan-mesh.ts";
 import { parseWireguard, type WireguardPeerState } from "./read-state.ts";
 

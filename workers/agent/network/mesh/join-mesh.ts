@@ -2,7 +2,7 @@
 // first mesh configuration from `davit join`. The agent applies it at its next start.
 
 import { rm } from "node:fs/promises";
-import type { MeshRoutes } from "#core/model/routes.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
 import { MESH_SECTION_KEY } from "#core/routes/cluster-routes.ts";
 import type { RoutesStore } from "../../state/routes-store.ts";
 

@@ -6,8 +6,8 @@
 
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { readIfExists } from "../../state/disk.ts";
-import { writeIfChanged } from "./files.ts";
+import { readIfExists } from "../../os/disk.ts";
+import { writeIfChanged } from "../../os/files.ts";
 
 /** A network interface. `address` is its MAC address, and `addresses` are its IPv4 addresses in CIDR notation. */
 export type NetworkInterface = { readonly address: string; readonly addresses: readonly string[] };

@@ -2,8 +2,8 @@
 // mesh's table accepts tunnel packets only from other nodes, and clamps the TCP segment size to the mesh's MTU. Pure.
 
 import { TUNNEL_PORT } from "#core/model/records.ts";
-import type { MeshRoutes } from "#core/model/routes.ts";
-import { WIREGUARD_LINK, MESH_NFT_TABLE, VXLAN_LINK } from "./names.ts";
+import type { MeshRoutes } from "#core/model/network/routes.ts";
+import { WIREGUARD_LINK, MESH_NFT_TABLE, VXLAN_LINK } from "../base/mesh-names.ts";
 import type { Underlay } from "./plan-mesh.ts";
 
 /**

@@ -12,8 +12,8 @@ import {
   pathBetween,
   WIREGUARD_OVERHEAD_BYTES,
 } from "#core/mesh/paths.ts";
-import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
-import { isIpv6, parseCidr, renderAddress, withBrackets } from "#core/model/ip-address.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
+import { isIpv6, parseCidr, renderAddress, withBrackets } from "#core/base/ip-address.ts";
 import {
   FIRST_RULE_PRIORITY,
   FIRST_ROUTING_TABLE,
@@ -23,7 +23,7 @@ import {
   PUBLISHED_MARK,
   VXLAN_LINK,
   tunnelMacAddress,
-} from "./names.ts";
+} from "../base/mesh-names.ts";
 
 /** Facts about the hosts' own network, on which the mesh runs. */
 export type Underlay = {

@@ -2,8 +2,14 @@
 // `wg show … dump`. Converts the state to the string format of plan-mesh.ts. The commands run in parallel, and the
 // parsers are pure.
 
-import { type RunHostCommand, runOrThrow } from "../run-command.ts";
-import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, WIREGUARD_LINK, ROUTE_PROTOCOL, VXLAN_LINK } from "./names.ts";
+import { type RunHostCommand, runOrThrow } from "../../os/run-command.ts";
+import {
+  FIRST_RULE_PRIORITY,
+  LAST_RULE_PRIORITY,
+  WIREGUARD_LINK,
+  ROUTE_PROTOCOL,
+  VXLAN_LINK,
+} from "../base/mesh-names.ts";
 
 export type LinkState = { readonly mtu: number; readonly address: string; readonly isUp: boolean };
 

@@ -4,11 +4,11 @@
 
 import { lookup } from "node:dns/promises";
 import { gatewaysFor } from "#core/mesh/paths.ts";
-import { isIpv4, isIpv6, overlaps, withoutBrackets } from "#core/model/ip-address.ts";
-import type { MeshNode, MeshRoutes } from "#core/model/routes.ts";
+import { isIpv4, isIpv6, overlaps, withoutBrackets } from "#core/base/ip-address.ts";
+import type { MeshNode, MeshRoutes } from "#core/model/network/routes.ts";
 import type { Log } from "#ports/log.ts";
 import { hasRouteTo } from "#system/has-route.ts";
-import type { RunHostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../../os/run-command.ts";
 
 const LOOKUP_TIMEOUT_MS = 2_000;
 /** The MTU of Ethernet and of the internet. It is also used if no route gives one. */

@@ -3,7 +3,7 @@
 // before containers start. Pure.
 
 import type { MeshCommands } from "./changes.ts";
-import { WIREGUARD_LINK } from "./names.ts";
+import { WIREGUARD_LINK } from "../base/mesh-names.ts";
 import restoreMeshScript from "./restore-mesh.sh" with { type: "text" };
 
 export const WIREGUARD_UNIT_NAME = "davit-wireguard.service";

@@ -5,10 +5,10 @@
 import { constants } from "node:fs";
 import { lstat, open } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { describeOutsidePaths } from "#core/facts/outside-paths.ts";
+import { describeOutsidePaths } from "#core/facts/volumes/outside-paths.ts";
 import { emptyVolumeErrorMessage } from "#core/backups/volume-backups.ts";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
-import type { SnapshotResult } from "#core/model/volume-backup.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
+import type { SnapshotResult } from "#core/model/volumes/volume-backup.ts";
 import {
   BEFORE_SKIPPED_TAG,
   CONSISTENCY_PATTERN_PREFIX,
@@ -18,15 +18,15 @@ import {
 } from "#core/protocol/backup-calls.ts";
 import { describeFileError, type FileError, parseFileError } from "#core/backups/restic-errors.ts";
 import { describeResticFailure, formatTruncatedList, parseBackupSummary } from "#core/protocol/restic-output.ts";
-import { flushArgv, timeBeforeFlush } from "../flush.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { withHooks } from "./hooks.ts";
 import { recordLastBackup, recordSnapshotId } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
-import { fullPath, ignoreMissingFile, walk } from "./walk.ts";
-import { findPathsOutsideVolume } from "../outside-paths.ts";
-import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
+import { fullPath, ignoreMissingFile, walk } from "../base/walk.ts";
+import { findPathsOutsideVolume } from "../store/outside-paths.ts";
+import { setAsideOutdatedSqliteCopies } from "../moment/sqlite-copies.ts";
 import { describeChange, forEachFile } from "../moment/file-states.ts";
 import { type HeldView, heldViewOf } from "../moment/held-moments.ts";
 

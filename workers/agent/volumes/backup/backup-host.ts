@@ -1,8 +1,8 @@
 // Defines what backup operations need from their node, so that tests can run them in a temporary folder.
 
 import { indicatesRepositoryDamage } from "#core/backups/volume-backups.ts";
-import type { VolumeOperationDeps } from "../operation.ts";
-import { runProgram } from "../program.ts";
+import type { VolumeOperationDeps } from "../base/operation.ts";
+import { runProgram } from "../base/program.ts";
 
 export type RunOptions = {
   readonly env?: Readonly<Record<string, string>>;

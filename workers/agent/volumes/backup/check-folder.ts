@@ -5,7 +5,7 @@ import { realpath, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { BackupFolderRequest, BackupFolderResponse } from "#core/protocol/backup-calls.ts";
 import type { EngineVolumes } from "#ports/engine-volumes.ts";
-import { ignoreMissingFile } from "./walk.ts";
+import { ignoreMissingFile } from "../base/walk.ts";
 
 /** The magic numbers of tmpfs and ramfs. */
 const MEMORY_FILE_SYSTEMS: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);

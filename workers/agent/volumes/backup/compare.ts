@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 import { constants, type Stats } from "node:fs";
 import { lstat, open, readlink } from "node:fs/promises";
 import { posix } from "node:path";
-import { fullPath, ignoreMissingFile, walk, type WalkedEntry } from "./walk.ts";
+import { fullPath, ignoreMissingFile, walk, type WalkedEntry } from "../base/walk.ts";
 
 const READ_BYTES = 256 * 1024;
 

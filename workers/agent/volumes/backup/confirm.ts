@@ -1,9 +1,9 @@
 // Turns a checked snapshot of one moment into a backup, by removing its mark as incomplete. That gives it a new ID,
 // which restic before 0.18 does not print.
 
-import type { Snapshot } from "#core/model/volume-backup.ts";
+import type { Snapshot } from "#core/model/volumes/volume-backup.ts";
 import { INCOMPLETE_TAG, type ResticInput } from "#core/protocol/backup-calls.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { recordLastBackup, recordSnapshotId } from "./known-snapshots.ts";
 import type { Restic } from "./restic.ts";
 import { cacheSnapshotSize, listSnapshots } from "./snapshots.ts";

@@ -3,9 +3,9 @@
 
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import type { BackupHooks } from "#core/protocol/backup-calls.ts";
-import { takeTurn } from "../container-turns.ts";
+import { takeTurn } from "../base/container-turns.ts";
 import type { BackupOperationDeps, RunResult } from "./backup-host.ts";
 import { findFailure, withCheckedCommands } from "./before-text.ts";
 

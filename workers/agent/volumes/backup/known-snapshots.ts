@@ -3,9 +3,9 @@
 // lacks writes that its last backup has.
 
 import { dirname, join } from "node:path";
-import type { BackupNote } from "#core/model/volume-backup.ts";
-import { readIfExists, writeDurably } from "../../state/disk.ts";
-import { LAST_BACKUP_FILE } from "../last-backup.ts";
+import type { BackupNote } from "#core/model/volumes/volume-backup.ts";
+import { readIfExists, writeDurably } from "../../os/disk.ts";
+import { LAST_BACKUP_FILE } from "../base/last-backup.ts";
 
 const FILE = "davit-snapshots";
 /** Several IDs are recorded, because the coordinator may not have learned of the latest snapshots. */

@@ -1,14 +1,14 @@
 // Binds each backup operation to its implementation, and connects restic to a repository on another node.
 
 import { existsSync } from "node:fs";
-import { DavitError } from "#core/model/errors.ts";
-import type { VolumeId } from "#core/model/ids.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { VolumeId } from "#core/base/ids.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
 import type { BackupOperations, ResticRequest } from "#core/protocol/backup-calls.ts";
-import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { withOperationLock } from "../operation-lock.ts";
-import { servePeer, withPeerCommand } from "../peer-pipe.ts";
-import { isAtReserve as isDiskAtReserve } from "../space.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
+import { withOperationLock } from "../base/operation-lock.ts";
+import { servePeer, withPeerCommand } from "../base/peer-pipe.ts";
+import { isAtReserve as isDiskAtReserve } from "../base/space.ts";
 import { backUp } from "./back-up.ts";
 import { runCaptured } from "./backup-host.ts";
 import { checkBackupFolder } from "./check-folder.ts";
@@ -25,7 +25,7 @@ import {
   markIncomplete,
   measureSnapshot,
 } from "./snapshots.ts";
-import { stopAtReserve } from "./stop-at-reserve.ts";
+import { stopAtReserve } from "../base/stop-at-reserve.ts";
 import { confirmSnapshot, recordConfirmedSnapshot } from "./confirm.ts";
 import { withHooks } from "./hooks.ts";
 

@@ -6,9 +6,9 @@
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { EmptyRepository } from "#core/protocol/backup-calls.ts";
-import { writeDurably } from "../../state/disk.ts";
+import { writeDurably } from "../../os/disk.ts";
 import type { BackupOperationDeps } from "./backup-host.ts";
 import { type ResticSession, withRestic } from "./restic.ts";
 import { initRepository } from "./snapshots.ts";

@@ -4,8 +4,8 @@
 import { isUtf8 } from "node:buffer";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
-import { SSH_KEY_VARIABLE } from "#core/model/volume-backup.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { SSH_KEY_VARIABLE } from "#core/model/volumes/volume-backup.ts";
 import type { RepositoryAccess } from "#core/protocol/backup-calls.ts";
 import { describeResticFailure, isResticAtLeast } from "#core/protocol/restic-output.ts";
 import type { BackupOperationDeps, RunOptions, RunResult } from "./backup-host.ts";

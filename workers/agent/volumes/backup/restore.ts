@@ -3,24 +3,24 @@
 
 import { readdir } from "node:fs/promises";
 import { basename, dirname } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
-import type { VolumeId } from "#core/model/ids.ts";
-import { stagingName } from "#core/model/staging-volume.ts";
-import { trialName } from "#core/model/verification.ts";
+import { DavitError } from "#core/base/errors.ts";
+import type { VolumeId } from "#core/base/ids.ts";
+import { stagingName } from "#core/model/volumes/staging-volume.ts";
+import { trialName } from "#core/model/volumes/verification.ts";
 import type { RestoreRequest } from "#core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "#core/protocol/restic-output.ts";
 import type { VerifyOptions, VerifyResult } from "#core/protocol/verify-calls.ts";
-import { checkNoUnmanagedContainers } from "../check-containers.ts";
-import { checkIsPlainFolder } from "../plain-folder.ts";
-import { CLOCK_TICK_MS } from "../flush.ts";
-import { checkDeletable, deletePreviousData } from "../previous-data.ts";
-import { availableSpace, usedSpace } from "../space.ts";
-import { createStaging, discardStaging } from "../staging.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
+import { CLOCK_TICK_MS } from "../base/flush.ts";
+import { checkDeletable, deletePreviousData } from "../store/previous-data.ts";
+import { availableSpace, usedSpace } from "../base/space.ts";
+import { createStaging, discardStaging } from "../base/staging.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
-import { applySqliteCopies } from "./sqlite-copies.ts";
-import { walk } from "./walk.ts";
+import { applySqliteCopies } from "../moment/sqlite-copies.ts";
+import { walk } from "../base/walk.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;

@@ -1,7 +1,7 @@
 // Holds volumes as a power cut at one moment would have left them, while their programs go on. If no file changes,
 // nothing is done. Otherwise the containers that write are paused while the changing files are copied on the same disk.
 
-import { DavitError, reasonOf } from "#core/model/errors.ts";
+import { DavitError, reasonOf } from "#core/base/errors.ts";
 import {
   type EarlierAttempts,
   MAX_PAUSE_MS,
@@ -10,13 +10,13 @@ import {
   type MomentRequest,
 } from "#core/protocol/moment-calls.ts";
 import type { Clock } from "#ports/clock.ts";
-import { stopAtReserve } from "../backup/stop-at-reserve.ts";
-import { flushArgv, timeBeforeFlush } from "../flush.ts";
-import type { OperationContext } from "../operation.ts";
-import { observePrograms, runProgramOrThrow } from "../program.ts";
-import { isAtReserve } from "../space.ts";
-import { pause, writersOf } from "../transfer/pause.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import { stopAtReserve } from "../base/stop-at-reserve.ts";
+import { flushArgv, timeBeforeFlush } from "../base/flush.ts";
+import type { OperationContext } from "../base/operation.ts";
+import { observePrograms, runProgramOrThrow } from "../base/program.ts";
+import { isAtReserve } from "../base/space.ts";
+import { pause, writersOf } from "./pause.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { afterAll } from "./copy-files.ts";
 import {
   type CopiedVolume,

@@ -2,11 +2,11 @@
 // those that have changed since the first listing.
 
 import { mkdir } from "node:fs/promises";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { EarlierAttempts } from "#core/protocol/moment-calls.ts";
-import { programError, runProgram } from "../program.ts";
-import { availableSpace } from "../space.ts";
-import { isHarmlessFileError } from "../transfer/file-errors.ts";
+import { programError, runProgram } from "../base/program.ts";
+import { availableSpace } from "../base/space.ts";
+import { isHarmlessFileError } from "../base/file-errors.ts";
 import { allowanceAfter, chooseFiles, chooseFolders, logSegmentTest, type MeasuredFile } from "./choose-copies.ts";
 import {
   copyFiles,

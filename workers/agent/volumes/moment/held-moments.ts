@@ -2,11 +2,11 @@
 // of its own, with its own repository.
 
 import { randomUUID } from "node:crypto";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { MomentOutcome } from "#core/protocol/moment-calls.ts";
-import { setAsideOutdatedSqliteCopies } from "../backup/sqlite-copies.ts";
-import type { VolumeOperation } from "../operation.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import { setAsideOutdatedSqliteCopies } from "./sqlite-copies.ts";
+import type { VolumeOperation } from "../base/operation.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { type Moment, withMoment } from "./capture.ts";
 import type { VolumeView } from "./view.ts";
 

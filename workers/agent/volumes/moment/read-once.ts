@@ -2,10 +2,10 @@
 // recently is paused and copied at once, even if no file changes just now.
 
 import { MAX_PAUSES } from "#core/backups/moments.ts";
-import type { OperationContext } from "../operation.ts";
-import { runProgram } from "../program.ts";
-import { writersOf } from "../transfer/pause.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import type { OperationContext } from "../base/operation.ts";
+import { runProgram } from "../base/program.ts";
+import { writersOf } from "./pause.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 import { startDeadline, withMoment } from "./capture.ts";
 import { describeChange } from "./file-states.ts";
 

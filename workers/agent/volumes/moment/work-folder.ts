@@ -4,12 +4,12 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readdir, readlink, rm, symlink } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { reasonOf } from "#core/model/errors.ts";
+import { reasonOf } from "#core/base/errors.ts";
 import type { Log } from "#ports/log.ts";
-import { ignoreMissingFile } from "../backup/walk.ts";
-import type { VolumeOperationDeps } from "../operation.ts";
-import { runProgram } from "../program.ts";
-import { listingsDirOf } from "../transfer/scan-changes.ts";
+import { ignoreMissingFile } from "../base/walk.ts";
+import type { VolumeOperationDeps } from "../base/operation.ts";
+import { runProgram } from "../base/program.ts";
+import { listingsDirOf } from "../base/scan-changes.ts";
 
 const NOTES = "temporary-copies";
 

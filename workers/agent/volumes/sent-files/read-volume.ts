@@ -5,11 +5,11 @@
 import { createHash } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import type { CopyContent, KnownFiles } from "#core/model/sent-files.ts";
-import { MAX_STORED_FOLDER_ENTRIES } from "#core/model/stored-folder.ts";
+import type { CopyContent, KnownFiles } from "#core/model/volumes/sent-files.ts";
+import { MAX_STORED_FOLDER_ENTRIES } from "#core/model/volumes/stored-folder.ts";
 import { findSentDigest, hasOnlyPlaceholders, type ListedFile } from "#core/volumes/folder-changes.ts";
-import { readIfExists } from "../../state/disk.ts";
-import { walk } from "../backup/walk.ts";
+import { readIfExists } from "../../os/disk.ts";
+import { walk } from "../base/walk.ts";
 import { type FolderFile, listFolder } from "../transfer/list-files.ts";
 
 /** File times are coarse, so a file that has changed this recently may change again without a new time. */

@@ -4,10 +4,10 @@
 import { constants, type Stats } from "node:fs";
 import { type FileHandle, mkdir, open, readFile, rename, rm, rmdir, stat, unlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import type { WantedFiles } from "#core/model/sent-files.ts";
+import type { WantedFiles } from "#core/model/volumes/sent-files.ts";
 import { DIRECTORY } from "#core/volumes/folder-changes.ts";
-import { writeDurably } from "../../state/disk.ts";
-import { syncDirectory } from "../../state/write-folder.ts";
+import { writeDurably } from "../../os/disk.ts";
+import { syncDirectory } from "../../os/write-folder.ts";
 import { type FolderFile, listFolder } from "../transfer/list-files.ts";
 import { type Journal, journalPathOf, readVolume } from "./read-volume.ts";
 

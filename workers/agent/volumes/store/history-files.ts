@@ -3,7 +3,7 @@
 // records the folder's inode, and is ignored if the folder now has a different inode. A history belongs to the
 // data and not to a cluster, so it stays valid when the host joins another cluster.
 
-import type { DataHistory } from "#core/model/data-history.ts";
+import type { DataHistory } from "#core/model/volumes/data-history.ts";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
 import type { DataFolder, VolumeDisk } from "./volume-disk.ts";
 

@@ -13,8 +13,8 @@ import {
   mayUseData,
   minUnchangedFilesOf,
   nextLineage,
-} from "#core/model/data-history.ts";
-import { DavitError } from "#core/model/errors.ts";
+} from "#core/model/volumes/data-history.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { ActivateRequest, AssignRoleRequest } from "#core/protocol/volume-store-calls.ts";
 import type { DataComparison } from "./compare-folders.ts";
 import type { VolumeData } from "./history-files.ts";

@@ -5,10 +5,10 @@ import { chmod, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { ifExists } from "#disk/read-file.ts";
 import type { EngineVolume } from "#ports/engine-volumes.ts";
-import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
-import { syncDirectory } from "../../state/write-folder.ts";
-import { walk } from "../backup/walk.ts";
-import { checkIsPlainFolder } from "../plain-folder.ts";
+import { isEmptyFolder, readIfExists, writeDurably } from "../../os/disk.ts";
+import { syncDirectory } from "../../os/write-folder.ts";
+import { walk } from "../base/walk.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
 import type { DataComparison } from "./compare-folders.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */

@@ -1,18 +1,18 @@
 // Exports a volume as a tar archive, and unpacks an imported archive into a staging (temporary) volume.
 
 import { chmod, chown, stat } from "node:fs/promises";
-import { DavitError } from "#core/model/errors.ts";
+import { DavitError } from "#core/base/errors.ts";
 import type { DeletePreviousOptions } from "#core/protocol/volume-transfer-calls.ts";
-import { formatBytes } from "#core/model/format-bytes.ts";
-import { checkNoUnmanagedContainers } from "../check-containers.ts";
-import { checkIsPlainFolder } from "../plain-folder.ts";
-import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../previous-data.ts";
-import { runProgramOrThrow, programError, runProgram } from "../program.ts";
-import { availableSpace, usedSpace } from "../space.ts";
-import { createStaging, discardStaging } from "../staging.ts";
-import { isDiskFull, isHarmlessFileError } from "./file-errors.ts";
-import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
+import { formatBytes } from "#core/base/format-bytes.ts";
+import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
+import { checkDeletable, checkUnused, deletePreviousData, fingerprintData } from "../store/previous-data.ts";
+import { runProgramOrThrow, programError, runProgram } from "../base/program.ts";
+import { availableSpace, usedSpace } from "../base/space.ts";
+import { createStaging, discardStaging } from "../base/staging.ts";
+import { isDiskFull, isHarmlessFileError } from "../base/file-errors.ts";
+import { dataPathOf, isSpaceUsedUp, noSpaceError } from "../base/volume-access.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 import { readOnceAtOneMoment } from "../moment/read-once.ts";
 

@@ -2,19 +2,19 @@
 // rejected move causes no outage.
 
 import { dirname } from "node:path";
-import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "#core/facts/outside-paths.ts";
-import { DavitError, isNoSpaceError, reasonOf } from "#core/model/errors.ts";
+import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "#core/facts/volumes/outside-paths.ts";
+import { DavitError, isNoSpaceError, reasonOf } from "#core/base/errors.ts";
 import type { CopyNames, DiskSpace } from "#core/protocol/volume-transfer-calls.ts";
-import { isEmptyFolder } from "../../state/disk.ts";
-import { ignoreMissingFile } from "../backup/walk.ts";
-import { checkNoUnmanagedContainers } from "../check-containers.ts";
-import { checkIsPlainFolder } from "../plain-folder.ts";
-import { hasValidHistoryFile } from "../has-history.ts";
-import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { availableSpace, usedSpace } from "../space.ts";
-import { createStaging, discardStaging } from "../staging.ts";
-import { checkSpace, dataPathOf, FREE_SPACE_HINT } from "./volume-access.ts";
-import { findPathsOutsideVolume } from "../outside-paths.ts";
+import { isEmptyFolder } from "../../os/disk.ts";
+import { ignoreMissingFile } from "../base/walk.ts";
+import { checkNoUnmanagedContainers } from "../base/check-containers.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
+import { hasValidHistoryFile } from "../store/has-history.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
+import { availableSpace, usedSpace } from "../base/space.ts";
+import { createStaging, discardStaging } from "../base/staging.ts";
+import { checkSpace, dataPathOf, FREE_SPACE_HINT } from "../base/volume-access.ts";
+import { findPathsOutsideVolume } from "../store/outside-paths.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {
   await checkNoUnmanagedContainers(context.volumes, volume);

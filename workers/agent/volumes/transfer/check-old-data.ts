@@ -2,10 +2,10 @@
 
 import { rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import { DavitError } from "#core/model/errors.ts";
-import { checkNoUnmanagedContainers, checkRemovable } from "../check-containers.ts";
-import { checkIsPlainFolder } from "../plain-folder.ts";
-import type { VolumeOperation } from "../operation.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { checkNoUnmanagedContainers, checkRemovable } from "../base/check-containers.ts";
+import { checkIsPlainFolder } from "../base/plain-folder.ts";
+import type { VolumeOperation } from "../base/operation.ts";
 
 /** Enough for the histories and for Docker's record of a container. */
 const PROBE_BYTES = 256 * 1024;

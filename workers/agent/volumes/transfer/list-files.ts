@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
 import { open, readlink } from "node:fs/promises";
-import { MAX_STORED_FOLDER_BYTES } from "#core/model/stored-folder.ts";
+import { MAX_STORED_FOLDER_BYTES } from "#core/model/volumes/stored-folder.ts";
 import {
   DIRECTORY,
   fileContent,
@@ -11,9 +11,9 @@ import {
   MAX_LISTING_BYTES,
   type ListedFile,
 } from "#core/volumes/folder-changes.ts";
-import { ignoreMissingFile, walk, type WalkedEntry } from "../backup/walk.ts";
-import type { VolumeOperation } from "../operation.ts";
-import { dataPathOf } from "./volume-access.ts";
+import { ignoreMissingFile, walk, type WalkedEntry } from "../base/walk.ts";
+import type { VolumeOperation } from "../base/operation.ts";
+import { dataPathOf } from "../base/volume-access.ts";
 
 /** Equal to no local file. A volume with more than a deployment can send has been written to anyway. */
 const UNREAD = "unread";

@@ -6,11 +6,11 @@
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { VolumeRequest } from "#core/protocol/volume-operations.ts";
-import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { runProgramOrThrow } from "../program.ts";
-import { createStaging, discardStaging } from "../staging.ts";
-import { listAndHashFiles } from "./listing.ts";
-import { checkSpace } from "./volume-access.ts";
+import type { OperationContext, VolumeOperation } from "../base/operation.ts";
+import { runProgramOrThrow } from "../base/program.ts";
+import { createStaging, discardStaging } from "../base/staging.ts";
+import { listAndHashFiles } from "../base/listing.ts";
+import { checkSpace } from "../base/volume-access.ts";
 
 /**
  * This file lists the ID of the staging volume's folder, and the ID of the replica's folder if the files were

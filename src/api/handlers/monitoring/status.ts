@@ -1,0 +1,127 @@
+// Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers (the coordinator's
+// background loops). A token that is limited to a stack sees only that stack's problems. Also handles the request that
+// dismisses the warnings left after the coordinator was restored from a backup.
+
+import packageJson from "../../../../package.json" with { type: "json" };
+import type * as contract from "#contract/monitoring/status.ts";
+import { dismissRestoreWarnings } from "#core/commands/cluster/restore.ts";
+import { withAdminNotes } from "#core/confinement/hidden-texts.ts";
+import { currentVersion } from "#core/facts/services/current-version.ts";
+import { failedTaskOfRollback } from "#core/facts/services/failed-update.ts";
+import { isDesiredOrNotTerminated } from "#core/facts/services/tasks.ts";
+import { findCluster, versionKey } from "#core/model/world.ts";
+import { causingNodeOf } from "#core/problems/causing-node.ts";
+import { type ClusterViews, findProblems } from "#core/problems/find-problems.ts";
+import { placementProblems } from "#core/problems/placement.ts";
+import { groupMissing } from "#core/problems/restore.ts";
+import { addDataHostCommand } from "#core/facts/volumes/add-again.ts";
+import { type Handlers, mutate } from "../../server/bind.ts";
+import type { Actor } from "../../server/context.ts";
+import { recoveryOptionsOf, taskUnavailableVolumeHint } from "../../views/diagnosis/data-hint.ts";
+import { certificateViews } from "../../views/network/certificate-views.ts";
+import { visibleGrantViews } from "../access/grants.ts";
+import { jobViews } from "../../views/services/job-views.ts";
+import type { ApiDependencies, ViewDependencies } from "../../server/dependencies.ts";
+import { nodeViews } from "../../views/nodes/node-views.ts";
+import { serviceViews } from "../../views/services/service-views.ts";
+import { taskView } from "../../views/base/task-views.ts";
+import { volumeDeletionViews } from "../../views/volumes/volume-views.ts";
+import { volumeViews } from "../../views/volumes/volume-views.ts";
+import { matchesStack } from "#core/model/services/stack-name.ts";
+import { pushShortfallBytes } from "#core/problems/coordinator.ts";
+
+export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  return {
+    "GET /v1/status": ({ actor }) => {
+      const views = clusterViews(deps);
+      const stack = allowedStackOf(deps, actor);
+      const problems = problemsOf(deps, views).filter((problem) => isProblemVisible(problem, stack));
+      const volumesWithoutBackup = views.volumes
+        .filter((volume) => volume.lacksBackup && (stack === undefined || matchesStack(stack, volume.stack)))
+        .map(({ name }) => name);
+      const found = { problems, ...(volumesWithoutBackup.length > 0 && { volumesWithoutBackup }) };
+      return stack === undefined ? { ...found, controllers: views.controllers } : { stack, ...found, controllers: [] };
+    },
+    "DELETE /v1/restore-warnings": async ({ actor }) => {
+      const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestoreWarnings());
+      const endedHolds = result.flatMap((item) =>
+        item.kind === "service" && item.heldVolumes !== undefined
+          ? `the newest mounts of ${item.name}, which can now start on ${item.heldVolumes.join(", ")}`
+          : [],
+      );
+      return { unresolved: [...groupMissing(result).map(({ title }) => title), ...endedHolds] };
+    },
+  };
+}
+
+/** Finds the problems. A confined token is told which of their remedies need an admin. */
+export function problemsOf(deps: ViewDependencies, views: ClusterViews): readonly contract.ClusterProblem[] {
+  const problems = findProblems(views, deps.backend.nowMs());
+  if (deps.confinedGrantViews === undefined) return problems;
+  return problems.map((problem) => ({ ...problem, remedy: withAdminNotes(problem.remedy) }));
+}
+
+export function clusterViews(deps: ViewDependencies): ClusterViews {
+  const world = deps.backend.world();
+  // `pause` is set while the coordinator has paused all changes, because too few nodes accept this coordinator.
+  const coordinatorPauses = new Map(
+    [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeSessionStatus(id).pause]),
+  );
+  return {
+    nodes: nodeViews(deps),
+    services: serviceViews(world, deps.backend.nowMs()),
+    tasks: [...world.state.task.values()]
+      .filter((task) => isDesiredOrNotTerminated(world.state, task))
+      .map((task) => taskView(world, task)),
+    rejectedTasks: [...world.state.task.values()]
+      .filter(({ id }) => world.state.taskStatus.get(id)?.state === "rejected")
+      .map((task) => taskView(world, task)),
+    jobs: jobViews(world),
+    volumes: volumeViews(world.state),
+    volumeDeletions: volumeDeletionViews(world),
+    certificates: certificateViews(deps).map((view) => ({
+      ...view,
+      notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
+    })),
+    channels: deps.backend.notifications.channels(),
+    controllers: deps.backend.controllers(),
+    storage: deps.backend.storageStatus(),
+    pushShortfallBytes: pushShortfallBytes(world.state, deps.backend.storageStatus(), deps.backend.nowMs()),
+    standby: deps.backend.standby?.view(),
+    cluster: findCluster(world.state),
+    tokens: [...world.state.userToken.values()],
+    registryLogins: [...world.state.registryLogin.values()],
+    stackGrants: visibleGrantViews(deps),
+    rootCauseNodeOf: (problem) => causingNodeOf(world, problem),
+    coordinatorVersion: packageJson.version,
+    isFailoverSuspended: world.failoverSuspended,
+    ownNodeId: deps.backend.ownNodeId?.(),
+    connectedNodeIds: new Set([...world.presence].flatMap(([id, presence]) => (presence === "ready" ? id : []))),
+    coordinatorPauseOf: (nodeId) => coordinatorPauses.get(nodeId),
+    serviceRecords: [...world.state.service.values()].map((service) => ({
+      service,
+      version: currentVersion(world.state, service),
+      previousImage: world.state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0))?.spec.template
+        .container.image,
+      failedTaskId: failedTaskOfRollback(world.state, service)?.id,
+    })),
+    routeErrors: deps.backend.usage?.routeErrors(),
+    placementProblems: placementProblems(world, deps.backend.nowMs()),
+    runs: [...world.state.run.values()],
+    ageMsOf: (isoTime) => deps.backend.nowMs() - Date.parse(isoTime),
+    removedNodeOptionsOf: (volumeId) => ({
+      addHostCommand: addDataHostCommand(world.state, volumeId),
+      ...recoveryOptionsOf(world, deps.backend.nowMs(), volumeId),
+    }),
+    volumeWaitHintOf: (taskId) => taskUnavailableVolumeHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
+  };
+}
+
+/** The stack that the caller's token is limited to, if any. */
+export function allowedStackOf({ backend }: ApiDependencies, actor: Actor): string | undefined {
+  return backend.world().state.userToken.get(actor.id)?.stack;
+}
+
+export function isProblemVisible({ subject }: contract.ClusterProblem, stackLimit: string | undefined): boolean {
+  return stackLimit === undefined || matchesStack(stackLimit, subject.stack);
+}

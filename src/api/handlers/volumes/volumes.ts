@@ -1,0 +1,69 @@
+// Handles the API endpoints for volumes.
+
+import { ifUnchanged } from "#core/commands/base/if-match.ts";
+import { findByNameOrId } from "#core/commands/base/resolve.ts";
+import { removeStaleData, removeVolume } from "#core/commands/volumes/volumes.ts";
+import { copyRisks } from "#core/volumes/data-risk.ts";
+import type * as contract from "#contract/volumes/volumes.ts";
+import { type Handlers, mutate, requireStackAccess } from "../../server/bind.ts";
+import type { Actor } from "../../server/context.ts";
+import type { ApiDependencies } from "../../server/dependencies.ts";
+import { dataFacts, defaultAcceptedRisk, prepareDeletionCheck, withCheck } from "./deletion-guard.ts";
+import { volumeDataHandlers } from "./volume-data.ts";
+import { recoveryHandlers } from "./volume-recovery.ts";
+import { volumeDeletionViews, volumeSizes, volumeView, volumeViews } from "../../views/volumes/volume-views.ts";
+import { localPathHandlers } from "./local-paths.ts";
+
+export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  const measure = (actor: Actor, ref?: string): Promise<readonly contract.VolumeSizeView[]> =>
+    deps.nodeQueries.run(actor, "volume sizes", ref ?? "", () => {
+      const volumes = [...backend.world().state.volume.values()];
+      return volumeSizes(deps, actor, ref === undefined ? volumes : [findByNameOrId("volume", volumes, ref)]);
+    });
+
+  return {
+    "GET /v1/volumes": () => volumeViews(backend.world().state),
+    "GET /v1/volumes/{ref}": ({ params }) => {
+      const { state } = backend.world();
+      return volumeView(state, findByNameOrId("volume", state.volume.values(), params.ref));
+    },
+    "DELETE /v1/volumes/{ref}": async ({ params, query, actor, ifMatch }) => {
+      const { id, name, stack, external } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.remove", stack);
+      // The request names exactly the data that it deletes.
+      const { data, accept = "maybe_last" } = query;
+      const remove =
+        data === true && !external
+          ? withCheck(
+              removeVolume(id, true),
+              await prepareDeletionCheck(deps, actor, { kind: "volume", volume: name }, accept),
+            )
+          : removeVolume(id, data);
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), remove);
+      await mutate(deps, actor, "volume.remove", command);
+      return undefined;
+    },
+    "DELETE /v1/volumes/{ref}/old-copies": async ({ params, query, actor, ifMatch, c }) => {
+      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.remove_old_copies", stack);
+      const nodes = backend.world().state.node.values();
+      const node = query.node === undefined ? undefined : findByNameOrId("node", nodes, query.node);
+      const deletion = { kind: "old_copies", volume: name, node: node?.name } as const;
+      const check = await prepareDeletionCheck(deps, actor, deletion, query.accept ?? defaultAcceptedRisk(c));
+      const remove = withCheck(removeStaleData(id, node?.id), check);
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), remove);
+      await mutate(deps, actor, "volume.remove_old_copies", command);
+      return undefined;
+    },
+    "GET /v1/volume-sizes": ({ query, actor }) => measure(actor, query.volume),
+    "GET /v1/volume-risks": async ({ actor }) => {
+      const sizes = await measure(actor);
+      return copyRisks(dataFacts(backend.world(), sizes, backend.nowMs()));
+    },
+    ...recoveryHandlers(deps),
+    ...volumeDataHandlers(deps),
+    ...localPathHandlers(deps),
+    "GET /v1/volume-deletions": () => volumeDeletionViews(backend.world()),
+  };
+}

@@ -1,0 +1,250 @@
+// Defines `davit node drain`, which moves a node's tasks to other nodes and waits until the node is empty. A bound
+// volume is one whose data is only on the node, so that its service cannot run elsewhere. Idle data means the unused
+// volumes and the backups on the node.
+
+import { buildCommand } from "@stricli/core";
+import { DavitError } from "#core/base/errors.ts";
+import type { NodeView } from "#contract/nodes/nodes.ts";
+import type { TaskView } from "#contract/services/tasks.ts";
+import { askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
+import { parseDuration } from "../../base/durations.ts";
+import { booleanFlag, parsedFlag } from "../../base/flags.ts";
+import { waitForOperation } from "../../base/poll.ts";
+import { NODE_REF } from "../../base/refs.ts";
+import { waitForTransfer } from "../../operations/volumes/wait-for-transfer.ts";
+import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../../operations/wait/wait.ts";
+import {
+  findBoundVolumes,
+  findIdleData,
+  findServicesWithFolders,
+  findVolumesOnlyOnNode,
+  formatBoundVolumes,
+  namesOf,
+  printAffectedData,
+  watchConfiguration,
+} from "../../operations/nodes/bound-volumes.ts";
+
+const MAX_LISTED_TASKS = 8;
+
+type Flags = {
+  readonly detach: boolean;
+  readonly timeout?: number;
+  readonly deadline?: number;
+  readonly yes: boolean;
+  readonly moveVolumes: boolean;
+};
+
+export const nodeDrain = buildCommand<Flags, [string], CliContext>({
+  docs: {
+    brief: "move a node's tasks to other nodes, and wait until it is empty",
+    fullDescription:
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups, writable host folders and volumes that no service uses stay on the node, and the command names them.",
+  },
+  parameters: {
+    positional: NODE_REF,
+    flags: {
+      detach: WAIT_FLAGS.detach,
+      timeout: {
+        ...TRANSFER_TIMEOUT_FLAG,
+        brief: "how long to wait (default: 5m, and without limit for the data of --move-volumes)",
+      },
+      deadline: parsedFlag("TIME", parseDuration, "stop all tasks that are left after this time"),
+      moveVolumes: booleanFlag("first move the node's volumes to other nodes, so that their services can follow"),
+      yes: booleanFlag("do not ask"),
+    },
+    aliases: { y: "yes" },
+  },
+  func: drain,
+});
+
+async function drain(this: CliContext, flags: Flags, ref: string): Promise<void> {
+  const { deadline } = flags;
+  if (flags.moveVolumes && !(await moveVolumes(this, ref, flags))) return;
+  if (!(await confirmDrain(this, ref, flags))) return printInfo(this, "nothing was changed");
+  const client = await this.client();
+  const isConfigurationMoving = await watchConfiguration(this, await client("GET /v1/nodes/{ref}", { ref }));
+  const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
+  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
+  if (flags.detach) printResult(this, `${node.name} is draining`);
+  else if (!(await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS, isConfigurationMoving))) return;
+  if (flags.moveVolumes) await requireNoRemainingData(this, node);
+}
+
+/** Throws `conflict` if services still have their only current data on the node. */
+async function requireNoRemainingData(context: CliContext, node: NodeView): Promise<void> {
+  const names = (await findVolumesOnlyOnNode(context, node)).map(({ name }) => name);
+  if (names.length === 0) return;
+  throw new DavitError("conflict", `the data of ${names.join(", ")} did not move, and is still only on ${node.name}`, {
+    hint: `do not retire the host yet. Remove the cause that is printed above, then run davit volume move ${names[0]} NODE`,
+  });
+}
+
+/**
+ * Moves the node's volumes one at a time, so that only a few services are stopped at the same time. Returns false if
+ * the user stops waiting. If a volume did not move, the drain needs the user's consent. The function then throws
+ * `conflict`, unless `--yes` is set or the user can be prompted.
+ */
+async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
+  const client = await context.client();
+  // An empty change fails for a token that may move volumes, but may not drain the node afterwards.
+  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: {} });
+  const attempted = new Set<string>();
+  for (;;) {
+    const next = (await findVolumesOnlyOnNode(context, node)).find(({ name }) => !attempted.has(name));
+    if (next === undefined) break;
+    const { id, name } = next;
+    try {
+      const volume = await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} });
+      if (!(await waitForTransfer(context, volume, { detach: false, timeout }))) return false;
+    } catch (error) {
+      if (!(error instanceof DavitError) || (error.code !== "conflict" && error.code !== "not_supported")) throw error;
+      printInfo(context, error.hint === undefined ? error.message : `${error.message}\n  ${error.hint}`);
+    }
+    attempted.add(name);
+  }
+  const unmovedVolumes = (await findBoundVolumes(context, node)).map(({ volume }) => volume.name);
+  if (unmovedVolumes.length === 0 || yes || context.canPrompt) return true;
+  throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${unmovedVolumes.join(", ")} did not move`, {
+    hint: "run the command again with --yes to stop these services",
+  });
+}
+
+/**
+ * Lists the services that will stop because their data stays on the node, and asks for confirmation if there is a
+ * terminal.
+ */
+async function confirmDrain(
+  context: CliContext,
+  ref: string,
+  { yes, moveVolumes: hasTriedMoves }: Flags,
+): Promise<boolean> {
+  const client = await context.client();
+  const node = await client("GET /v1/nodes/{ref}", { ref });
+  const { name } = node;
+  await printAffectedData(context, node);
+  const affectedVolumes = await findBoundVolumes(context, node);
+  if (affectedVolumes.length + (await findServicesWithFolders(context, node)).length === 0) return true;
+  const [first] = affectedVolumes;
+  const advice = `\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`;
+  if (first !== undefined)
+    printInfo(
+      context,
+      `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(affectedVolumes)}${hasTriedMoves ? "" : advice}`,
+    );
+  return yes || !context.canPrompt || (await askYesNo(context, `Drain ${name}?`));
+}
+
+/**
+ * Waits until all tasks have left the node, and prints the result. Returns false if the user stops waiting. Throws
+ * `timeout`.
+ */
+async function waitUntilDrained(
+  context: CliContext,
+  node: NodeView,
+  timeoutMs: number,
+  isConfigurationMoving: () => Promise<boolean>,
+): Promise<boolean> {
+  const client = await context.client();
+  const seenTaskNames = new Set<string>();
+  const lastState = await waitForOperation(context, {
+    read: async () => {
+      const remaining = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(blocksDrain);
+      for (const task of remaining) seenTaskNames.add(task.name);
+      if (remaining.length > 0) await requireDraining(context, node);
+      return {
+        remaining,
+        isDrained:
+          remaining.length === 0 ? !(await isConfigurationMoving()) : await isBlockedByEngine(context, node, remaining),
+      };
+    },
+    isDone: ({ isDrained }) => isDrained,
+    describe: ({ remaining }) => renderRemainingTasks(node.name, remaining),
+    timeoutMs,
+    operation: "the drain",
+    progressCommand: `davit ps --node ${node.name}`,
+  });
+  if (lastState === undefined) return false;
+  const { remaining: remainingTasks, isDrained } = lastState;
+  if (!isDrained)
+    throw new DavitError("timeout", `drain ${renderRemainingTasks(node.name, remainingTasks)}`, {
+      details: remainingTasks
+        .filter((task) => task.reason !== "")
+        .map((task) => ({ where: task.name, message: task.reason })),
+      hint: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it. A task stays until its replacement is healthy, unless you add --deadline`,
+    });
+  reportUnschedulableTasks(
+    context,
+    (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
+  );
+  const remainingData = (await findVolumesOnlyOnNode(context, node)).map(({ name }) => name);
+  const { withBackups, unused } = await findIdleData(context, node);
+  const tied = await findServicesWithFolders(context, node);
+  const idleData = [
+    ...(tied.length === 0 ? [] : [`the folders of ${tied.join(", ")}`]),
+    ...(unused.length === 0 ? [] : [`the data of ${namesOf(unused)}`]),
+    ...(withBackups.length === 0 ? [] : [`the backups of ${namesOf(withBackups)}`]),
+  ];
+  const exception = idleData.length === 0 ? "" : `, but it still has ${idleData.join(" and ")}`;
+  const isEmpty = remainingData.length + idleData.length === 0;
+  const result = isEmpty ? `${node.name} is empty` : `${node.name} has no tasks left${exception}`;
+  printResult(context, remainingTasks.length === 0 ? result : renderUnstoppedTasks(node.name, remainingTasks));
+  if (remainingData.length > 0)
+    printInfo(
+      context,
+      `the data of ${remainingData.join(", ")} is still on ${node.name}. Before you retire the host, move the data: davit volume move ${remainingData[0]} NODE`,
+    );
+  return true;
+}
+
+/** Throws `conflict` if another command has cancelled the drain. */
+async function requireDraining(context: CliContext, { id, name }: NodeView): Promise<void> {
+  const client = await context.client();
+  const { availability } = await client("GET /v1/nodes/{ref}", { ref: id });
+  if (availability === "drain") return;
+  const change = availability === "active" ? "activated" : "paused";
+  throw new DavitError("conflict", `the drain has ended: ${name} was ${change} in the meantime`, {
+    hint: `to drain it after all, run davit node drain ${name} again`,
+  });
+}
+
+/**
+ * Returns true if all these tasks should stop, but the node cannot stop them because its Docker engine does not respond
+ * (`engineTrouble` is set).
+ */
+async function isBlockedByEngine(
+  context: CliContext,
+  { id }: NodeView,
+  remainingTasks: readonly TaskView[],
+): Promise<boolean> {
+  if (remainingTasks.some(({ desired }) => desired === "running")) return false;
+  const client = await context.client();
+  return (await client("GET /v1/nodes/{ref}", { ref: id })).engineTrouble !== undefined;
+}
+
+function renderUnstoppedTasks(name: string, remainingTasks: readonly TaskView[]): string {
+  const names = remainingTasks.map((task) => task.name).join(", ");
+  return `${name} is drained, but Docker does not answer there. These tasks may keep running until Docker answers again: ${names}`;
+}
+
+/** Prints the drained tasks that no other node can run, with the reason. */
+function reportUnschedulableTasks(context: CliContext, tasks: readonly TaskView[]): void {
+  for (const task of tasks)
+    if (task.node === undefined && task.reason !== "")
+      printInfo(context, `no other node can run ${task.name}: ${task.reason}`);
+}
+
+function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[]): string {
+  if (remainingTasks.length === 0) return `${name}: its services are starting on other nodes with their files`;
+  const names = remainingTasks.slice(0, MAX_LISTED_TASKS).map((task) => task.name);
+  const ellipsis = remainingTasks.length > MAX_LISTED_TASKS ? ", …" : "";
+  return `${name}: ${remainingTasks.length} ${remainingTasks.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
+}
+
+/**
+ * Whether the task still blocks the drain. A task that has ended does not, because it is in the node's task list only
+ * as history. Nor does a task in the state `complete`, because such a task never moves.
+ */
+function blocksDrain(task: TaskView): boolean {
+  if (task.state === "complete") return false;
+  return task.desired === "running" || ["accepted", "preparing", "ready", "starting", "running"].includes(task.state);
+}

@@ -1,0 +1,106 @@
+// Decides which service definition `davit run` uses. As in Docker Compose, it uses the current definition in the
+// Compose file. So a database migration can run before the new version is deployed. Without a Compose file, or with
+// --deployed, it uses the deployed definition.
+
+import { DavitError } from "#core/base/errors.ts";
+import { normalizeImageName, shortReference } from "#core/model/services/image.ts";
+import {
+  type ComposeResult,
+  createVolumeFinder,
+  hasComposeFile,
+  readCompose,
+} from "../../operations/load/compose-files.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
+import { buildImages } from "../../operations/images/build.ts";
+import { withOnlyServices } from "../../operations/deploy/deploy-arguments.ts";
+import { withSourceLocations } from "#compose/error-locations.ts";
+import { readSecrets } from "../../operations/deploy/secrets.ts";
+import { uploadFolders } from "../../operations/deploy/upload-folders.ts";
+import { confirmEnvFiles } from "../../operations/project/env-files.ts";
+import {
+  findProject,
+  findService,
+  findServices,
+  type ProjectFlags,
+  toComposeFlags,
+} from "../../operations/project/project.ts";
+import { withoutAutomatic } from "../../operations/deploy/older-coordinator.ts";
+import { unlessYes, type YesFlag } from "../../operations/project/conflict.ts";
+
+export type RunSourceFlags = ProjectFlags &
+  Partial<YesFlag> & {
+    readonly deployed: boolean;
+    readonly build: boolean;
+    readonly profile?: readonly string[];
+  };
+
+/**
+ * `name` is the full name of the service. `template` is the ID under which the coordinator holds the definition from
+ * the Compose file. `template` is absent if the deployed definition is used.
+ */
+type RunSource = { readonly name: string; readonly template?: string };
+
+/** Returns undefined if the user declines. */
+export async function findRunSource(
+  context: CliContext,
+  flags: RunSourceFlags,
+  name: string,
+): Promise<RunSource | undefined> {
+  const stack = await findProject(context, flags);
+  const usesFile = !flags.deployed && !name.startsWith(`${stack}_`) && (await hasComposeFile(context, flags));
+  const options = { ...toComposeFlags(flags), requestedServices: [name] };
+  const compose = usesFile ? await readCompose(context, options, createVolumeFinder(context)) : undefined;
+  if (compose?.stack.services.some((service) => service.name === `${compose.stack.name}_${name}`))
+    return (await confirmEnvFiles(unlessYes(context, flags), compose))
+      ? await uploadComposeService(context, flags, compose, name)
+      : undefined;
+  const service = await findService(context, flags, name);
+  if (flags.build)
+    throw new DavitError("invalid_input", `--build does not apply to the deployed service ${service.name}`, {
+      hint: "run the command in the project's folder, with the service's name in the Compose file and without --deployed",
+    });
+  return { name: service.name };
+}
+
+async function uploadComposeService(
+  context: CliContext,
+  flags: RunSourceFlags,
+  compose: ComposeResult,
+  shortName: string,
+): Promise<RunSource> {
+  const name = `${compose.stack.name}_${shortName}`;
+  const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
+  const selected = withOnlyServices(compose, [shortName]);
+  const stack = await buildImages(context, selected.stack, selected.builds, {
+    build: flags.build,
+    dryRun: false,
+    isOneOff: true,
+  });
+  await uploadFolders(context, stack, selected.folders, false);
+  // A one-off container is never updated, and an older coordinator would refuse the field.
+  const body = { ...withoutAutomatic(stack), secrets: await readSecrets(context, selected.secrets) };
+  const client = await context.client();
+  const { id } = await client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).catch(
+    (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),
+  );
+  const image = stack.services[0]?.template.container.image ?? "";
+  if (deployedImage !== undefined && selected.builds.length === 0 && !isSameName(deployedImage, image))
+    printInfo(
+      context,
+      `runs ${nameAndTag(image)} from the Compose file; ${name} is deployed with ${nameAndTag(deployedImage)}`,
+    );
+  return { name, template: id };
+}
+
+function nameAndTag(image: string): string {
+  return shortReference(image).split("@")[0] ?? image;
+}
+
+/**
+ * Compares two image names. `:` and `-` count as equal, because an image that the cluster stores has `-` instead of `:`
+ * before a registry's port.
+ */
+function isSameName(first: string, second: string): boolean {
+  const spellingOf = (image: string): string => normalizeImageName(nameAndTag(image)).replaceAll(":", "-");
+  return spellingOf(first) === spellingOf(second);
+}

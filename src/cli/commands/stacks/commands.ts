@@ -1,0 +1,251 @@
+// Defines the `davit stack` commands.
+
+import { buildCommand } from "@stricli/core";
+import { DavitError } from "#core/base/errors.ts";
+import { isServerlessFunction } from "#core/model/functions/function.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../../operations/load/compose-files.ts";
+import {
+  askYesNo,
+  type CliContext,
+  type Commands,
+  JSON_FLAG,
+  printTargetCluster,
+  printInfo,
+  printResult,
+  printJson,
+} from "../../base/context.ts";
+import { EXIT } from "../../base/exit-codes.ts";
+import { booleanFlag } from "../../base/flags.ts";
+import { PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, requireProject } from "../../operations/project/project.ts";
+import { confirmFolderStack } from "../../operations/project/other-project.ts";
+import { completeStackNames, optionalRefArgument, singleRefArgument, variadicRefArgument } from "../../base/refs.ts";
+import { renderTable, tableWidth } from "../../render/table.ts";
+import { printTasks } from "../../render/tasks.ts";
+import { isDetached } from "../../base/poll.ts";
+import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
+import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../../operations/wait/wait.ts";
+import { renderPlan } from "../../operations/deploy/render-plan.ts";
+import { YES_FLAG, type YesFlag } from "../../operations/project/conflict.ts";
+
+/** davit stack ls */
+const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the stacks" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const client = await this.client();
+    const stacks = await client("GET /v1/stacks");
+    if (json) return printJson(this, stacks);
+    if (stacks.length === 0)
+      return printResult(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
+    const hasPreviews = stacks.some(({ expiresAt }) => expiresAt !== undefined);
+    const rows = stacks.map(({ name, services, healthy, desired, state, completed, stopped, expiresAt = "" }) => [
+      name,
+      String(services),
+      { pipe: `${healthy}/${desired}`, terminal: `${healthy}/${Math.max(0, desired - (completed ?? 0))}` },
+      [state, ...(completed ? [`(${completed} completed)`] : []), ...(stopped ? [`(${stopped} stopped)`] : [])].join(
+        " ",
+      ),
+      ...(hasPreviews ? [expiresAt] : []),
+    ]);
+    printResult(
+      this,
+      renderTable(
+        ["NAME", "SERVICES", "HEALTHY", "STATE", ...(hasPreviews ? ["EXPIRES"] : [])],
+        rows,
+        tableWidth(this),
+      ),
+    );
+  },
+});
+
+/** davit stack ps STACK: lists the stack's tasks. */
+const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, [string], CliContext>({
+  docs: { brief: "list a stack's tasks" },
+  parameters: {
+    positional: singleRefArgument("STACK", "name of the stack", completeStackNames),
+    flags: { all: booleanFlag("include stopped tasks"), json: JSON_FLAG },
+  },
+  async func({ all, json }, stack) {
+    const client = await this.client();
+    await client("GET /v1/stacks/{name}", { name: stack });
+    const tasks = await client("GET /v1/tasks", { stack, all });
+    if (json) printJson(this, tasks);
+    else await printTasks(this, tasks);
+  },
+});
+
+export type StackRmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean; readonly yes: boolean };
+
+export const STACK_RM_FLAGS = {
+  detach: WAIT_FLAGS.detach,
+  timeout: WAIT_FLAGS.timeout,
+  volumes: booleanFlag("also remove the volumes, and delete their data on all nodes"),
+  yes: booleanFlag("do not ask for confirmation"),
+} as const;
+
+/**
+ * davit stack rm STACK…: stops and removes the stack's services, and waits until they are removed. Volumes are kept
+ * unless --volumes is given.
+ */
+const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
+  docs: {
+    brief: "remove stacks; their volumes stay, unless you use --volumes",
+    fullDescription:
+      "Removes stacks with their services and networks. Their volumes stay, unless you use --volumes. If the cluster was chosen through a context (see davit context), davit asks for confirmation on a terminal.",
+  },
+  parameters: {
+    aliases: { y: "yes" },
+    positional: variadicRefArgument("STACK", "names of stacks", completeStackNames),
+    flags: STACK_RM_FLAGS,
+  },
+  async func(flags, ...stacks) {
+    if (this.cluster.current.name !== undefined) {
+      const question = `Remove ${stacks.join(", ")}${flags.volumes ? " and delete the data of the volumes" : ""}?`;
+      if (!(await confirmRemoval(this, flags, question))) return;
+    }
+    for (const [index, stack] of stacks.entries()) {
+      if (isDetached(this)) return printInfo(this, `not removed: ${stacks.slice(index).join(", ")}`);
+      await removeStack(this, stack, flags);
+    }
+  },
+});
+
+/** Asks the user to confirm a removal. Without a terminal it returns true without asking, so that scripts work. */
+export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags, question: string): Promise<boolean> {
+  if (yes || !context.canPrompt || (await askYesNo(context, question))) return true;
+  printInfo(context, "nothing was removed");
+  context.process.exitCode = EXIT.failed;
+  return false;
+}
+
+/**
+ * Removes a stack, prints the plan, and waits until the services are gone. With `--volumes`, also waits until the data
+ * of the volumes is deleted.
+ */
+export async function removeStack(
+  context: CliContext,
+  stack: string,
+  flags: StackRmFlags & { readonly dryRun?: boolean },
+  keptVolumes: readonly string[] = [],
+): Promise<void> {
+  const client = await context.client();
+  const services = await client("GET /v1/services", { stack });
+  printTargetCluster(context);
+  const plan = await client("DELETE /v1/stacks/{name}", {
+    name: stack,
+    volumes: flags.volumes,
+    ...(keptVolumes.length === 0 ? {} : { keepVolumes: keptVolumes.join(",") }),
+    ...(flags.dryRun === true ? { dryRun: true } : {}),
+  });
+  printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, warning);
+  if (flags.dryRun === true) return;
+  await waitUnlessDetached(context, services, { ...flags, waitMonitor: false });
+  if (flags.volumes && !flags.detach && !isDetached(context))
+    await waitForDeletions(context, (deletion) => deletion.stack === stack, flags.timeout);
+}
+
+export const ROLLBACK_FLAGS = {
+  ...PROJECT_FLAGS,
+  yes: YES_FLAG,
+  ...WAIT_FLAGS,
+  dryRun: booleanFlag("show the plan, change nothing"),
+} as const;
+export type RollbackFlags = ProjectFlags & YesFlag & WaitFlags & { readonly dryRun: boolean };
+
+/** davit stack rollback [STACK] */
+const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
+  docs: {
+    brief: "return all services of the last deployment to their previous versions",
+    fullDescription:
+      "Returns every service that the last deployment or service update changed to its previous version. Numbers of replicas and the data in volumes stay as they are, and a migration that has completed does not run again. Services that the deployment created stay, and services that it removed do not come back.",
+  },
+  parameters: {
+    aliases: { ...PROJECT_ALIASES, y: "yes" },
+    positional: optionalRefArgument("STACK", "name of the stack (default: this folder's)", completeStackNames),
+    flags: ROLLBACK_FLAGS,
+  },
+  async func(flags, stack) {
+    await rollBackStack(this, flags, stack);
+  },
+});
+
+/** Without `stack`, it takes this folder's. */
+export async function rollBackStack(
+  context: CliContext,
+  flags: RollbackFlags,
+  stack: string | undefined,
+): Promise<void> {
+  if (stack !== undefined && stack !== (flags.projectName ?? stack))
+    throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
+  const name = stack ?? (await requireProject(context, flags));
+  if (stack === undefined && !(await confirmFolderStack(context, flags, "roll back"))) return;
+  const client = await context.client();
+  printTargetCluster(context);
+  const plan = await client("POST /v1/stacks/{name}/rollback", { name, dryRun: flags.dryRun });
+  printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
+  if (flags.dryRun) return;
+  const services = await client("GET /v1/services", { stack: name });
+  const changed = services.filter((service) => plan.steps.some(({ subject }) => subject.name === service.name));
+  await waitUnlessDetached(context, changed.map(withExpectedVersion), flags);
+  if (!services.every(isServerlessFunction))
+    printInfo(context, "correct the Compose file too: the next davit deploy applies it again");
+}
+
+type ConfigFlags = ComposeFlags & {
+  readonly json: boolean;
+  readonly explain: boolean;
+  readonly quiet: boolean;
+  readonly services: boolean;
+};
+
+/** davit stack config: prints the merged Compose file with all variables replaced. Needs no coordinator. */
+const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
+  docs: { brief: "print the merged Compose configuration, or all errors in it" },
+  parameters: {
+    aliases: { f: "file", p: "name", q: "quiet" },
+    flags: {
+      ...COMPOSE_FLAGS,
+      quiet: booleanFlag("only check the files"),
+      services: booleanFlag("print only the names of the services"),
+      explain: booleanFlag("show where each value comes from"),
+      json: {
+        ...JSON_FLAG,
+        brief: "print JSON with the problems, the warnings, and the specification that davit would deploy",
+      },
+    },
+  },
+  async func(flags) {
+    if ([flags.json || flags.explain, flags.quiet, flags.services].filter(Boolean).length > 1)
+      throw new DavitError("invalid_input", "--quiet and --services cannot be combined with other kinds of output");
+    if (flags.json) return printConfigAsJson(this, flags);
+    const { stack, merged } = await readCompose(this, flags);
+    if (flags.quiet) return;
+    if (flags.services)
+      return stack.services.forEach(({ name }) => printResult(this, name.slice(stack.name.length + 1)));
+    const { renderCompose, renderComposeWithOrigins } = await import("#compose/render.ts");
+    const render = flags.explain ? renderComposeWithOrigins : renderCompose;
+    this.process.stdout.write(render(merged, stack.name));
+  },
+});
+
+/** With --json, problems are part of the result, so that an editor or a pipeline can show them at their lines. */
+async function printConfigAsJson(context: CliContext, flags: ConfigFlags): Promise<void> {
+  const { stack, problems, warnings } = await loadCompose(context, flags);
+  const flatten = (list: typeof problems) => list.map(({ at, path, message }) => ({ ...at, path, message }));
+  printJson(context, {
+    ...(stack === undefined ? {} : { stack }),
+    problems: flatten(problems),
+    warnings: flatten(warnings),
+  });
+  if (stack === undefined) context.process.exitCode = EXIT.usage;
+}
+
+export const STACK_COMMANDS: Commands = {
+  ls: stackLs,
+  ps: stackPs,
+  rm: stackRm,
+  rollback: stackRollback,
+  config: stackConfig,
+};

@@ -1,0 +1,35 @@
+// Removes stack fields that an older coordinator does not support. A coordinator rejects unknown fields. Without this
+// step, a newer CLI could not deploy a Compose file that worked before.
+
+import type { DavitClient } from "#client/types.ts";
+import { supports } from "#core/model/features.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { isProgram } from "#core/model/services/program.ts";
+
+export async function withoutUnsupportedFields(client: DavitClient, spec: StackSpec): Promise<StackSpec> {
+  await requireProgramSupport(client, spec);
+  const coordinator = await client("GET /v1/version");
+  if (supports(coordinator, "stackInputs") && supports(coordinator, "automaticUpdates")) return spec;
+  const { inputs: _inputs, ...withoutInputs } = withoutAutomatic(spec);
+  if (supports(coordinator, "projects")) return withoutInputs;
+  const { project: _project, ...stack } = withoutInputs;
+  if (supports(coordinator, "previews")) return stack;
+  const { source: _source, ...withoutSource } = stack;
+  if (supports(coordinator, "exposedPorts")) return withoutSource;
+  return { ...withoutSource, services: stack.services.map(({ exposed: _exposed, ...service }) => service) };
+}
+
+/** An older coordinator would look for the reserved image of programs in a registry. */
+async function requireProgramSupport(client: DavitClient, { services }: StackSpec): Promise<void> {
+  const program = services.find(({ template }) => isProgram(template.container));
+  if (program === undefined || supports(await client("GET /v1/version"), "programs")) return;
+  throw new DavitError("not_supported", `cannot deploy ${program.name}: the coordinator does not know programs`, {
+    hint: "run davit upgrade",
+  });
+}
+
+/** An older coordinator uses Swarm's defaults for updates. */
+export function withoutAutomatic(spec: StackSpec): StackSpec {
+  return { ...spec, services: spec.services.map(({ automatic: _automatic, ...service }) => service) };
+}

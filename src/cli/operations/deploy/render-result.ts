@@ -1,0 +1,57 @@
+// Renders the last line of a deployment that has succeeded: how long it took, and where the stack answers. Pure.
+
+import type { IngressSpec } from "#contract/services/ingress-spec.ts";
+import type { ServiceView } from "#contract/services/services.ts";
+import type { ProgressView } from "#contract/cluster/system.ts";
+import { withBrackets } from "#core/base/ip-address.ts";
+import { isAnyAddress } from "#core/model/network/published-port.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { formatElapsed } from "../../render/status-lines.ts";
+
+/** A range of ports would fill the screen. */
+const MAX_ADDRESSES = 8;
+
+type Deployment = {
+  readonly stack: StackSpec;
+  readonly isPartial: boolean;
+  readonly services: readonly ServiceView[];
+  readonly progress: readonly ProgressView[];
+};
+
+export function renderResult({ stack, isPartial, services, progress }: Deployment, tookMs: number): string {
+  const time = `(${formatElapsed(tookMs)})`;
+  const onTrial = progress.flatMap(({ service, state }) => (state === "trial" ? service : []));
+  if (onTrial.length > 0) return `${stack.name} waits for the promotion of ${onTrial.join(", ")} ${time}`;
+  const names = isPartial ? stack.services.map(({ name }) => name) : [stack.name];
+  const serving = stack.services.flatMap(({ name, ingress = [] }) => {
+    const service = services.find((candidate) => candidate.name === name);
+    const view = progress.find((candidate) => candidate.service === name);
+    return service && view && (view.healthy > 0 || service.asleep === true) ? [{ service, view, ingress }] : [];
+  });
+  const urls = serving.flatMap(({ service, view, ingress }) =>
+    ingress.flatMap((route) => (route.redirectTo === undefined ? urlOf(route) + caveatOf(route, service, view) : [])),
+  );
+  const addresses = [...new Set([...urls, ...serving.flatMap(({ service, view }) => portsOf(service, view))])];
+  const more = addresses.length > MAX_ADDRESSES ? ` and ${addresses.length - MAX_ADDRESSES} more` : "";
+  const list = addresses.length === 0 ? "" : `: ${addresses.slice(0, MAX_ADDRESSES).join(", ")}${more}`;
+  return `${names.join(", ")} ${names.length === 1 ? "is" : "are"} deployed ${time}${list}`;
+}
+
+function urlOf({ host, path, tls, protocol }: IngressSpec): string {
+  if (protocol === "tcp") return `${host}:443`;
+  return `${tls === "off" ? "http" : "https"}://${host}${path === "/" ? "" : path}`;
+}
+
+function caveatOf({ host }: IngressSpec, service: ServiceView, view: ProgressView): string {
+  if (view.hostsWithoutCertificate?.includes(host)) return " (no certificate yet: see davit certificate ls)";
+  if (service.maintenance === true) return " (in maintenance)";
+  return "";
+}
+
+function portsOf({ publishedPorts = [] }: ServiceView, { tasks }: ProgressView): readonly string[] {
+  const hostPorts = tasks.flatMap((task) => (task.desired === "running" ? task.hostPorts : []));
+  return [...publishedPorts, ...hostPorts].map(
+    ({ hostIp = "", published, protocol }) =>
+      `${isAnyAddress(hostIp) ? "port " : `${withBrackets(hostIp)}:`}${published}${protocol === "udp" ? "/udp" : ""}`,
+  );
+}

@@ -1,0 +1,56 @@
+// Compares the local sources with the images of a deployment without --build.
+
+import { listIfSupported } from "#client/client.ts";
+import type { BuildSpec } from "#compose/spec/build.ts";
+import type { ImageView } from "#contract/services/images.ts";
+import { normalizeImageName } from "#core/model/services/image.ts";
+import type { StackSpec } from "#core/model/services/service-spec.ts";
+import { type CliContext, printInfo } from "../../base/context.ts";
+import { findRecordedProject } from "../project/other-project.ts";
+import { createSourcesHasher } from "./sources-hash.ts";
+import type { ServiceView } from "#contract/services/services.ts";
+
+/**
+ * Returns the names of the images from `davit run --build` that a deployment must not use. It may use one only if --build
+ * would give the same result: all images of that build context are from today's sources.
+ */
+export function findOneOffImages(
+  builds: readonly BuildSpec[],
+  currentImages: readonly ImageView[],
+): ReadonlySet<string> {
+  const hashSources = createSourcesHasher();
+  const buildOf = ({ image }: BuildSpec): ImageView["build"] =>
+    currentImages.find(({ name, stack }) => stack !== undefined && name === normalizeImageName(image))?.build;
+  const hasStaleImage = ({ context }: BuildSpec): boolean =>
+    builds.some((spec) => spec.context === context && buildOf(spec)?.sourcesHash !== hashSources(spec));
+  const unusable = builds.filter((spec) => buildOf(spec)?.isOneOff === true && hasStaleImage(spec));
+  return new Set(unusable.map(({ image }) => normalizeImageName(image)));
+}
+
+/** Call it before the deployment, and the result with the deployed services. Ignores an image whose sources are unknown. */
+export async function createStaleImageWarner(
+  context: CliContext,
+  stack: StackSpec,
+  builds: readonly BuildSpec[],
+): Promise<(services: readonly ServiceView[]) => void> {
+  if (builds.length === 0) return () => undefined;
+  const client = await context.client();
+  const images = await listIfSupported(client("GET /v1/images"));
+  const project = await findRecordedProject(client, stack.name);
+  const hashSources = createSourcesHasher();
+  return (services) => {
+    const stale = builds.filter((spec) => {
+      const running = services.find(({ name }) => name === `${stack.name}_${spec.service}`)?.image;
+      const known =
+        images.find((image) => image.reference === running && image.stack === stack.name) ??
+        project?.inputs?.builds?.find(({ image }) => image === running);
+      const builtHash = known?.build?.sourcesHash;
+      return builtHash !== undefined && (hashSources(spec) ?? builtHash) !== builtHash;
+    });
+    if (stale.length > 0)
+      printInfo(
+        context,
+        `warning: the sources of ${stale.map(({ service }) => service).join(", ")} differ from the running image; to deploy them, add --build`,
+      );
+  };
+}

@@ -1,0 +1,86 @@
+// Installs the coordinator's binary on this machine. Binaries for nodes with other CPU architectures are installed too,
+// if they are in the same directory as the running binary.
+
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+} from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { DavitError } from "#core/base/errors.ts";
+import { renameDurably } from "#disk/sync.ts";
+import { type CliContext, printResult } from "../../base/context.ts";
+import { DEBIAN_BINARY_PATH } from "./unit.ts";
+
+const DEFAULT_PATH = "/usr/local/bin/davit";
+/**
+ * The install path if the default path is a symlink. A symlink means that another installer, usually npm, owns the
+ * default path.
+ */
+const FALLBACK_PATH = "/usr/local/lib/davit/davit";
+const AGENT_BINARY_PATTERN = /^davit-linux-(x64|arm64)$/;
+
+/** Installs the running binary, and returns the path that the service must start. */
+export function installBinary(context: CliContext): string {
+  const runningBinary = process.execPath;
+  if (runningBinary === DEBIAN_BINARY_PATH) return runningBinary;
+  if (existsSync(DEBIAN_BINARY_PATH))
+    throw new DavitError(
+      "in_use",
+      "cannot install this binary: the coordinator on this machine belongs to the Debian package davit",
+      {
+        hint: "install the package of this version with apt. Or remove the package first (apt remove davit): the data stays",
+      },
+    );
+  const path =
+    lstatSync(DEFAULT_PATH, { throwIfNoEntry: false })?.isSymbolicLink() === true ? FALLBACK_PATH : DEFAULT_PATH;
+  copyBinary(context, runningBinary, path);
+  const agentBinaries = readdirSync(dirname(runningBinary)).filter(
+    (name) => AGENT_BINARY_PATTERN.test(name) && name !== basename(runningBinary),
+  );
+  for (const name of agentBinaries) copyBinary(context, join(dirname(runningBinary), name), join(dirname(path), name));
+  return path;
+}
+
+/** Copies one binary atomically. The previous binary is kept next to it, for `davit upgrade --back`. */
+function copyBinary(context: CliContext, from: string, to: string): void {
+  if (from === to || hasSameContent(from, to)) return printResult(context, `${to} is up to date`);
+  mkdirSync(dirname(to), { recursive: true });
+  if (existsSync(to)) {
+    rmSync(`${to}.previous`, { force: true });
+    linkSync(to, `${to}.previous`);
+  }
+  copyFileSync(from, `${to}.new`);
+  chmodSync(`${to}.new`, 0o755);
+  renameDurably(`${to}.new`, to);
+  printResult(context, `installed ${to}`);
+}
+
+function hasSameContent(path: string, otherPath: string): boolean {
+  return existsSync(otherPath) && readFileSync(path).equals(readFileSync(otherPath));
+}
+
+/**
+ * Removes the binaries of an earlier `davit install`, because they would shadow the Debian package's binary in `PATH`.
+ * `unitText` is the text of the systemd unit that started them.
+ */
+export function removeInstalledBinaries(context: CliContext, unitText: string): void {
+  const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unitText.includes(`ExecStart=${candidate} `));
+  if (path === undefined) return;
+  const names = readdirSync(dirname(path)).filter((name) => /^davit(-linux-(x64|arm64))?(\.previous)?$/.test(name));
+  for (const name of names) rmSync(join(dirname(path), name));
+  printResult(context, `removed ${path}: the Debian package provides /usr/bin/davit`);
+}
+
+export function checkIsBuiltBinary(command: string): void {
+  if (!import.meta.url.startsWith("file:///$bunfs/"))
+    throw new DavitError("not_supported", "cannot install davit: this is not a built binary", {
+      hint: `build it (npm run build), then run dist/davit-linux-… ${command}`,
+    });
+}

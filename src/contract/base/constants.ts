@@ -1,0 +1,189 @@
+// Defines the constants and limits that the API schemas share with the rest of the code. This file imports no package,
+// so the agent and the CLI can load it at run time. They import only types from the other files in `src/contract`.
+
+export const NODE_CONDITIONS = ["engine", "disk", "memory", "mesh", "ingress"] as const;
+export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "service_completed_successfully"] as const;
+export const CONSTRAINT_OPERATORS = ["==", "!=", "in", "notin", "exists", "!exists", "<", "<=", ">", ">="] as const;
+export const PLACEMENT_STRATEGIES = ["spread", "binpack"] as const;
+export const NOTIFICATION_CHANNEL_KINDS = ["webhook", "ntfy", "slack", "discord", "telegram", "email", "ping"] as const;
+export type NotificationChannelKind = (typeof NOTIFICATION_CHANNEL_KINDS)[number];
+/** The timing fields of a health check, which can be overridden individually. */
+export const HEALTH_TIMING_FIELDS = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
+/** More frequent health checks would keep a node busy. */
+export const MIN_HEALTH_DURATION_MS = 100;
+
+/**
+ * The kinds of health checks and their fields. `since` is the first PROTOCOL_VERSION in which agents support the kind.
+ * A kind with a port is probed over the network. Each kind also needs a parser (compose/x-davit/health.ts), an
+ * implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping (kubernetes/probes.ts).
+ */
+export const PROBES = {
+  /** The image's own HEALTHCHECK if it has one, and no check otherwise. */
+  image: { since: 1, fields: {} },
+  none: { since: 1, fields: {} },
+  command: { since: 1, fields: { argv: "texts" } },
+  shell: { since: 1, fields: { command: "text" } },
+  http: { since: 1, fields: { port: "count", path: "text" } },
+  tcp: { since: 1, fields: { port: "count" } },
+  /** The standard gRPC health service. An empty `service` checks the server as a whole. */
+  grpc: { since: 3, fields: { port: "count", service: "text" } },
+} as const;
+
+/** Maximum size of a config. Larger files belong in an image or a volume. */
+export const MAX_CONFIG_BYTES = 500 * 1024;
+/** Size limit of a secret. A secret must be smaller than this. */
+export const MAX_SECRET_BYTES = 500 * 1024;
+
+/** The states of a task, in lifecycle order. Within one attempt, a task only moves to later states. */
+export const TASK_STATES = [
+  "new",
+  "pending",
+  "assigned",
+  "accepted",
+  "preparing",
+  "ready",
+  "starting",
+  "running",
+  "complete",
+  "shutdown",
+  "failed",
+  "rejected",
+  "remove",
+] as const;
+export type TaskState = (typeof TASK_STATES)[number];
+
+/** The states of a rollout. In "watching", all new tasks are healthy and are still being monitored for failures. */
+export const ROLLOUT_STATES = [
+  /**
+   * New tasks run beside all the old tasks until the rollout is promoted (allowed to continue). The new tasks are the
+   * canaries, or the full new set in a blue-green rollout.
+   */
+  "trial",
+  /** Blue-green: the new tasks receive the traffic, and the old ones are kept for a rollback. */
+  "switched",
+  "updating",
+  "watching",
+  "paused",
+  "completed",
+  "rolling_back",
+  "rollback_paused",
+  "rolled_back",
+  "superseded",
+] as const;
+export type RolloutState = (typeof ROLLOUT_STATES)[number];
+
+/**
+ * The specific cause of an error. A client can react to it, for example by asking for a password. Most errors have no
+ * kind. Kinds are part of the public API, like error codes.
+ */
+export type ErrorKind =
+  | "host_key_unknown"
+  | "host_key_changed"
+  | "host_unreachable"
+  | "no_ssh_key"
+  | "ssh_keys_refused"
+  | "sudo_password_needed"
+  | "sudo_password_wrong"
+  | "already_node"
+  /** The host is a node of another cluster, and no coordinator is connected to it. */
+  | "abandoned_node"
+  /** A node's disk has no space for the data of a volume. */
+  | "no_space"
+  /** Like `no_space`, but the new data would fit if the volume's existing data on that node were deleted. */
+  | "no_space_for_both"
+  /** A backup was refused, because a new or empty volume could displace earlier backups. */
+  | "backup_refused"
+  /** Like `backup_refused`, where the backups are those of an earlier volume with the same name. */
+  | "earlier_backups"
+  /** `--delete-previous` has deleted nothing, because the data has been used or changed since the command. */
+  | "data_changed"
+  /** An import has failed after `--delete-previous` has deleted the data. */
+  | "previous_data_deleted"
+  /** The staging volume with the new data no longer exists. */
+  | "staged_data_missing"
+  /** A snapshot lacks the layout of davit's backups. This shows only after the snapshot has been restored. */
+  | "foreign_layout"
+  /** Replaced data must first move to its volume's node, or other volumes would go back to old copies. */
+  | "move_needed"
+  /** A standby is being added or removed. */
+  | "standby_busy"
+  /** The files of a function cannot be collected. */
+  | "files_not_sent"
+  /** The coordinator that got the request is not the primary, and cannot reach a primary. Nothing was done. */
+  | "no_primary";
+
+/**
+ * Why an attempt of a task has ended. `image_unknown` means that the registry lacks the image or denies access, so
+ * the pull fails on every node. `container_runtime` means that runc or containerd failed to start the container.
+ */
+export const TASK_FAILURE_CAUSES = [
+  "image_unknown",
+  "image_pull",
+  "volume",
+  "container_runtime",
+  "container_start",
+  "health_check",
+  "external_stop",
+  "exit",
+] as const;
+export type TaskFailureCause = (typeof TASK_FAILURE_CAUSES)[number];
+
+/** Error codes are part of the public API: add new ones, but never rename one. */
+export type ErrorCode =
+  | "invalid_input"
+  | "not_found"
+  | "ambiguous"
+  | "already_exists"
+  | "out_of_sequence"
+  | "conflict"
+  | "in_use"
+  | "not_supported"
+  | "not_yet"
+  | "unauthenticated"
+  | "forbidden"
+  | "forked_history"
+  | "unavailable"
+  | "timeout"
+  | "too_large"
+  | "too_many"
+  | "unplaceable"
+  | "rollout_failed"
+  | "ssh_failed"
+  | "preflight_failed"
+  | "bootstrap_failed"
+  | "engine_failed"
+  | "storage_failed"
+  | "internal";
+
+/** The limits that an admin can change. src/core/model/access/limits.ts has their defaults. */
+export const LIMIT_NAMES = [
+  "tasks",
+  "ports",
+  "routes",
+  "rules",
+  "volumes",
+  "specifications",
+  "images",
+  "uploads",
+  "cpus",
+  "memory",
+] as const;
+export type LimitName = (typeof LIMIT_NAMES)[number];
+
+/**
+ * The prefix of the config IDs that users with the role `viewer` see. Unlike the real IDs, these IDs cannot be computed
+ * from a config's content.
+ */
+export const REDACTED_ID_PREFIX = "keyed:";
+
+/** The values of `node.role` in placement constraints. A role has no other effect. */
+export const NODE_ROLES = ["manager", "worker"] as const;
+
+/** A stack records at most this many Git remotes of its project. Most checkouts have one or two. */
+export const MAX_PROJECT_REMOTES = 8;
+
+/** Names the person behind a request to the socket, URL-encoded. It is shown in histories, and grants nothing. */
+export const PERSON_HEADER = "davit-person";
+
+/** What a stack records of its env files. The limits keep the cluster's record small. */
+export const RECORDED_ENV_LIMITS = { files: 20, variables: 500, nameChars: 100 } as const;

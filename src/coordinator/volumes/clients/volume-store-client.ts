@@ -1,0 +1,70 @@
+// Calls a node's agent to list its volumes, to update a volume's history, and to swap newly copied data into a volume.
+// The history is stored with the data and shows whether that data is current.
+
+import type { DataHistory } from "#core/model/volumes/data-history.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { nodeSupports } from "#core/model/features.ts";
+import type { Node } from "#core/model/records.ts";
+import type { State } from "#core/model/world.ts";
+import type {
+  ActivateRequest,
+  ActivateResponse,
+  AssignRoleRequest,
+  CheckFilesRequest,
+  CheckFilesResponse,
+} from "#core/protocol/volume-store-calls.ts";
+import type { Inventory } from "#core/volumes/inventory.ts";
+import { listVolumes } from "#ssh/host-data/host-volumes.ts";
+import { createAgentShell } from "../../agent-client/agent-shell.ts";
+import type { AgentClient } from "../../agent-client/client.ts";
+
+/** Timeout for requests that touch only a few small files per volume. */
+const TIMEOUT_MS = 30_000;
+
+export type VolumeStoreClient = {
+  /**
+   * Lists the node's volumes with their histories. Agents of davit 0.2.0 report no histories. Returns undefined if the
+   * agent is too old to list volumes.
+   */
+  readonly list: (node: Node) => Promise<Inventory>;
+  /**
+   * Records the role of the node's data, such as "primary", and returns the data's history. Rejects with `conflict` if
+   * the volume is gone, or if its data is not allowed to become the primary copy.
+   */
+  readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
+  readonly checkFiles: (node: Node, request: CheckFilesRequest) => Promise<CheckFilesResponse>;
+  /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
+  readonly swapInStagedData: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
+};
+
+/** Returns the given volumes whose data the node does not have. That includes a second copy whose files were deleted. */
+export async function findMissingVolumes(
+  store: Pick<VolumeStoreClient, "list">,
+  node: Node,
+  names: readonly string[],
+  also?: "or empty",
+): Promise<readonly string[]> {
+  const inventory = await store.list(node);
+  if (inventory !== undefined)
+    return names.filter((name) => !inventory.has(name) || (also && inventory.get(name)?.isEmpty));
+  throw new DavitError("not_supported", `the agent of ${node.name} is too old to list volumes`, {
+    hint: "run davit upgrade, then try again",
+  });
+}
+
+export function createVolumeStoreClient(agents: AgentClient, getState: () => State): VolumeStoreClient {
+  return {
+    list: async (node) => {
+      if (nodeSupports(getState(), node.id, "volumeOperations")) {
+        const { volumes } = await agents.requestJson(node, "listVolumes", {}, TIMEOUT_MS);
+        return new Map(volumes.map((volume) => [volume.name, volume]));
+      }
+      if (!nodeSupports(getState(), node.id, "hostCommands")) return undefined;
+      const clusterIdByVolume = await listVolumes(createAgentShell(agents, node));
+      return new Map([...clusterIdByVolume].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
+    },
+    assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
+    checkFiles: (node, json) => agents.requestJson(node, "checkVolumeFiles", { json }, TIMEOUT_MS),
+    swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),
+  };
+}

@@ -1,0 +1,47 @@
+// Allocates virtual addresses for new services. Each gets the next free address after the last one allocated. Pure.
+
+import { DavitError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import type { Service } from "../../model/records.ts";
+import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
+import { parseCidr } from "../../base/ip-address.ts";
+import { nextServiceAddress } from "../../model/network/subnets.ts";
+import { findCluster, type State } from "../../model/world.ts";
+import type { ChangeSet } from "../base/change-set.ts";
+
+/**
+ * True if a service needs a virtual address. Jobs, services outside davit's network and services with endpoint mode
+ * dnsrr have none.
+ */
+export function needsVirtualAddress({ mode, template, reach }: ServiceSpec): boolean {
+  return !isJobMode(mode) && template.container.networkMode === undefined && reach?.endpointMode !== "dnsrr";
+}
+
+/** Releases a service's address. The address stays reserved until no node routes to it any more. */
+export function releaseAddress(changeSet: ChangeSet, { address }: Service): void {
+  if (address !== undefined) changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: address } });
+}
+
+/** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */
+export function createAddressAllocator(state: State): () => string {
+  const cluster = findCluster(state);
+  const services = [...state.service.values()].filter(({ address }) => address !== undefined);
+  const newestService = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);
+  const usedAddresses = new Set([
+    ...services.flatMap(({ address }) => address ?? []),
+    ...state.quarantinedAddress.keys(),
+  ]);
+  let lastAddress = newestService?.address;
+  return () => {
+    invariant(cluster !== undefined, "cannot allocate an address without a cluster record");
+    const pool = cluster.addressPool;
+    const address = nextServiceAddress(parseCidr(pool), usedAddresses, lastAddress);
+    if (address === undefined)
+      throw new DavitError("conflict", `cannot create a service: the address pool ${pool} has no free address`, {
+        hint: "remove services that are not needed",
+      });
+    usedAddresses.add(address);
+    lastAddress = address;
+    return address;
+  };
+}

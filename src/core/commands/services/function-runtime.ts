@@ -1,0 +1,63 @@
+// Restarts serverless functions after an upgrade has installed a new function runtime. A task uses its node's runtime
+// when it starts, so the restart waits until all nodes have the same runtime. The cluster record is updated in the same
+// commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
+
+import { currentVersion } from "../../facts/services/current-version.ts";
+import { clusterOf, putCluster } from "../../facts/nodes/nodes.ts";
+import { isEdgeNode } from "../../facts/nodes/sites.ts";
+import { deepEqual } from "../../base/canonical.ts";
+import { isServerlessFunction } from "../../model/functions/function.ts";
+import type { Service } from "../../model/records.ts";
+import { desiredReplicas } from "../../facts/services/scale.ts";
+import { isJobMode } from "../../model/services/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";
+import { ChangeSet } from "../base/change-set.ts";
+import { addRestart } from "./services.ts";
+
+/**
+ * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. The main site
+ * and the edge nodes are considered separately, so that neither waits for the other.
+ */
+export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
+  const mainSiteOutcome = syncGroup(state, nowMs, false);
+  return mainSiteOutcome.changes.length > 0 ? mainSiteOutcome : syncGroup(state, nowMs, true);
+}
+
+/** Ignores lost nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `forceUpdateCount` counter. */
+function syncGroup(state: State, nowMs: number, isEdge: boolean): CommandOutcome<void> {
+  const isInGroup = (id: string | undefined): boolean => isEdgeNode(state.node.get(id ?? "")) === isEdge;
+  const liveNodes = [...state.nodeStatus.values()].filter(
+    ({ id, lastSeenAtMs }) => state.node.has(id) && isInGroup(id) && lastSeenAtMs === undefined,
+  );
+  const runtimes = [...new Set(liveNodes.flatMap(({ functionRuntime = [] }) => functionRuntime))].toSorted();
+  const cluster = clusterOf(state);
+  const field = isEdge ? "edgeFunctionRuntimes" : "functionRuntimes";
+  if (runtimes.length === 0 || deepEqual(runtimes, cluster[field])) return unchanged(undefined);
+  const changeSet = new ChangeSet();
+  changeSet.addChange(putCluster({ ...cluster, [field]: runtimes }));
+  if (runtimes.length > 1 || cluster[field] === undefined) return changeSet.finish(undefined);
+  const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
+  const runningTasks = [...state.task.values()].filter(({ desired }) => desired === "running");
+  const tasksByService = Map.groupBy(runningTasks, ({ serviceId }) => serviceId);
+  for (const service of state.service.values()) {
+    const isConcerned = tasksByService.get(service.id)?.some(({ nodeId }) => isInGroup(nodeId)) ?? !isEdge;
+    if (!isConcerned || !isRunningFunction(state, service)) continue;
+    // Skip a service whose update is paused (after a failure, or by a user), because a restart would resume the update.
+    if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
+      changeSet.addEvent(standardEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
+      continue;
+    }
+    addRestart(changeSet, service, changeReason, nowMs);
+  }
+  return changeSet.finish(undefined);
+}
+
+/**
+ * True if the service is a function that must be restarted. A job needs no restart, and neither does a function that is
+ * scaled to zero: their next task gets the new runtime.
+ */
+function isRunningFunction(state: State, service: Service): boolean {
+  const { container } = currentVersion(state, service).spec.template;
+  return isServerlessFunction(container) && !isJobMode(service.mode) && desiredReplicas(service) !== 0;
+}

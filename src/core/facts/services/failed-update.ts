@@ -1,0 +1,31 @@
+// Tells what remains of an update that davit has rolled back by itself: the task that shows why it failed, and the other
+// services of its deployment. Pure.
+
+import type { Service, Task } from "../../model/records.ts";
+import { type State, versionKey } from "../../model/world.ts";
+import { currentVersion } from "./current-version.ts";
+import { hasFailed } from "./tasks.ts";
+
+/** Returns the newest task of the failed version that has failed, or else one that was stopped before it was ready. */
+export function failedTaskOfRollback(state: State, { id, isAutoRollback, previousVersion }: Service): Task | undefined {
+  if (isAutoRollback !== true) return undefined;
+  const tasks = [...state.task.values()]
+    .filter((task) => task.serviceId === id && task.specVersion === previousVersion)
+    // A rejected attempt had no container, and so has no logs.
+    .filter((task) => state.taskStatus.get(task.id)?.state !== "rejected")
+    .sort((a, b) => a.createdAtMs - b.createdAtMs);
+  return (
+    tasks.findLast((task) => hasFailed(state.taskStatus.get(task.id))) ??
+    tasks.findLast((task) => state.taskStatus.get(task.id)?.lastOutput !== undefined)
+  );
+}
+
+/** Returns the sorted names of the services that were updated together with the failed version, and have not gone back. */
+export function servicesLeftUpdated(state: State, { id, stack, previousVersion = 0 }: Service): readonly string[] {
+  const deployedAtMs = state.serviceVersion.get(versionKey(id, previousVersion))?.createdAtMs;
+  return [...state.service.values()]
+    .filter((other) => other.stack === stack && !other.isRollback && other.previousVersion !== undefined)
+    .filter((other) => currentVersion(state, other).createdAtMs === deployedAtMs)
+    .map(({ name }) => name)
+    .sort();
+}

@@ -1,0 +1,53 @@
+// Derives the container ports that a service's routes and published ports lead to, and reads what agents report about
+// them. Pure.
+
+import type { TaskStatus } from "../../model/records.ts";
+import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
+
+/** This many published ports in a row are a range. Programs such as FTP servers open these ports only on demand. */
+const MIN_RANGE_PORTS = 5;
+/** These runtimes (gVisor, Kata Containers) have a kernel of their own, so the host does not see their sockets. */
+const SANDBOX_RUNTIME = /runsc|gvisor|kata/;
+
+/** `address` is what clients ask for: a route, or a published port. `port` is the TCP port in the container. */
+export type PortMapping = { readonly address: string; readonly port: number };
+
+/** Returns the mappings whose ports agents can watch. */
+export function portMappingsOf({ mode, template, ingress = [] }: ServiceSpec): readonly PortMapping[] {
+  const { networkMode, runtime } = template.container;
+  if (isJobMode(mode) || networkMode !== undefined || SANDBOX_RUNTIME.test(runtime.runtimeName ?? "")) return [];
+  const tcpPorts = template.ports.filter(({ protocol }) => protocol === "tcp");
+  const rangePorts = portsInRanges(sortedPorts(tcpPorts.map(({ target }) => target)));
+  return [
+    ...ingress.map(({ host, path, port }) => ({ address: `${host}${path}`, port })),
+    ...tcpPorts
+      .filter(({ target }) => !rangePorts.has(target))
+      .map(({ published: { from, to }, hostIp = "", target }) => ({
+        // If davit chooses the published port, only the target tells two mappings apart.
+        address: from === to ? `${hostIp}:${from}` : `${target}`,
+        port: target,
+      })),
+  ];
+}
+
+function portsInRanges(ports: readonly number[]): ReadonlySet<number> {
+  const rows = Map.groupBy(ports, (port, index) => port - index);
+  return new Set([...rows.values()].filter((row) => row.length >= MIN_RANGE_PORTS).flat());
+}
+
+/** Returns why clients cannot reach a running task on one of these ports, if its agent reports one as closed. */
+export function closedPortReason(status: TaskStatus | undefined, ports: readonly number[] = []): string | undefined {
+  if (status?.state !== "running") return undefined;
+  return status.ports?.closed.find(({ port }) => ports.includes(port))?.reason;
+}
+
+/** Returns each port once, in ascending order. */
+export function sortedPorts(ports: readonly number[]): readonly number[] {
+  return [...new Set(ports)].toSorted((a, b) => a - b);
+}
+
+/** Formats ports as "port 80", "ports 80 and 443" or "ports 1, 2 and 3". */
+export function formatPorts(ports: readonly number[]): string {
+  const last = ports.at(-1);
+  return ports.length < 2 ? `port ${last}` : `ports ${ports.slice(0, -1).join(", ")} and ${last}`;
+}

@@ -1,0 +1,17 @@
+// Decides whether a task must never run at the same time as the task that it replaces. Pure.
+
+import type { TaskTemplate } from "../../model/services/service-spec.ts";
+
+/**
+ * Whether the old task must stop before its replacement starts. This is the case if both would write to the same
+ * volume, or if the task must never run in two places at the same time (`onLeaseLost` is "stop").
+ */
+export function needsStopFirst(template: TaskTemplate): boolean {
+  return stopFirstReason(template) !== undefined;
+}
+
+export function stopFirstReason({ onLeaseLost, container }: TaskTemplate): string | undefined {
+  if (onLeaseLost === "stop") return "it must never run twice";
+  const mount = container.mounts.find((each) => each.kind === "volume" && !each.readOnly);
+  return mount && `it can write to ${mount.target}`;
+}

@@ -1,0 +1,18 @@
+// Defines a notification channel: a destination to which davit reports problems, or a URL that it pings. Channels are
+// stored in the cluster's record. Earlier releases preserve that field, so channels survive a downgrade. Pure.
+
+import type { NotificationChannelKind } from "#contract/base/constants.ts";
+import type { WallMs } from "../../base/ids.ts";
+
+export type NotificationChannel = {
+  /** Changes when the channel is replaced, so that the new address does not inherit the failures of the old one. */
+  readonly id: string;
+  /** Unique. */
+  readonly name: string;
+  readonly kind: NotificationChannelKind;
+  /** The destination's address, encrypted. */
+  readonly encryptedAddress: string;
+  /** Webhooks only. */
+  readonly encryptedSigningSecret?: string;
+  readonly createdAtMs: WallMs;
+};

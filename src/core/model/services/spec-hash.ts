@@ -1,0 +1,59 @@
+// Hashes a service's spec in canonical form, so that key order does not matter. The number of replicas is excluded,
+// because scaling creates no new version. Pure.
+
+import { canonicalJson, deepEqual } from "../../base/canonical.ts";
+import type { ServiceMode, ServiceSpec } from "./service-spec.ts";
+
+export type SpecHashes = {
+  /** Hash of the whole spec except the number of replicas and `automatic`. Compare it with `hasSameSpec`. */
+  readonly hash: string;
+  /** Hash of the task template. Tasks are replaced only if this changes. */
+  readonly templateHash: string;
+};
+
+/** Returns the digest of a text, such as SHA-256 in hex. */
+type Hash = (text: string) => string;
+
+/** A deployment asks for a service's hashes about ten times. Specs are immutable, so each is serialised only once. */
+const knownHashes = new WeakMap<object, { readonly hash: Hash; readonly digest: string }>();
+
+export function specHashes(spec: ServiceSpec, hash: Hash): SpecHashes {
+  const { automatic: _automatic, ...hashed } = spec;
+  return {
+    hash: hashOnce(spec, { ...hashed, mode: withoutReplicas(spec.mode) }, hash),
+    templateHash: templateHashOf(spec, hash),
+  };
+}
+
+/** Releases before 0.5.0 neither store nor send `automatic`. An unchanged Compose file must stay unchanged for both. */
+export function hasSameSpec(
+  stored: { readonly spec: ServiceSpec; readonly hash: string },
+  spec: ServiceSpec,
+  hash: Hash,
+): boolean {
+  const [before, after] = [stored.spec.automatic, spec.automatic];
+  return stored.hash === specHashes(spec, hash).hash && deepEqual(before ?? after, after ?? before);
+}
+
+export function templateHashOf({ template }: ServiceSpec, hash: Hash): string {
+  return hashOnce(template, template, hash);
+}
+
+function hashOnce(key: object, value: object, hash: Hash): string {
+  const known = knownHashes.get(key);
+  if (known?.hash === hash) return known.digest;
+  const digest = hash(canonicalJson(value));
+  knownHashes.set(key, { hash, digest });
+  return digest;
+}
+
+function withoutReplicas(mode: ServiceMode): unknown {
+  switch (mode.kind) {
+    case "replicated":
+    case "global":
+    case "global-job":
+      return { kind: mode.kind };
+    case "replicated-job":
+      return mode;
+  }
+}

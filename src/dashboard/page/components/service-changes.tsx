@@ -1,0 +1,169 @@
+// Defines the actions that a user can perform on a service, each with its confirmation dialog.
+
+import type { VNode } from "preact";
+import type { ServiceDetailView, ServiceView } from "#contract/services/services.ts";
+import { isServerlessFunction } from "#core/model/functions/function.ts";
+import type { DialogAction } from "./dialog.tsx";
+import { VersionDiff } from "./lazy-components.ts";
+import { clusterStore, useQuery } from "../data/live.ts";
+import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
+import { LoadingOrFailure } from "./components.tsx";
+import { callApi } from "../data/socket.ts";
+
+const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";
+const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${COMPOSE_FILE_REMINDER}`;
+
+/**
+ * Returns the action that changes the image, or undefined for a serverless function, which has no image or command of
+ * its own.
+ */
+export function changeImage({ id: ref, name, image }: ServiceView): DialogAction | undefined {
+  if (isServerlessFunction({ image })) return undefined;
+  return {
+    buttonLabel: "Change image",
+    confirmLabel: "Update",
+    subject: name,
+    effectText: NEW_VERSION_EFFECT,
+    fields: (
+      <label>
+        Image
+        <input name="image" defaultValue={image} required spellcheck={false} />
+      </label>
+    ),
+    run: async (readField) => {
+      const body = { image: readField("image").trim() };
+      if (body.image === image) throw new Error("the service has this image already: change its name or tag");
+      await callApi("POST /v1/services/{ref}/update", { ref, body });
+    },
+  };
+}
+
+export function changeEnvironment({ id: ref, name }: ServiceView): DialogAction {
+  return {
+    buttonLabel: "Change environment",
+    confirmLabel: "Update",
+    subject: name,
+    effectText: NEW_VERSION_EFFECT,
+    fields: (
+      <ServiceDetailLoader
+        id={ref}
+        renderDetail={({ spec }) => <KeyValueFields values={spec.template.container.env} />}
+      />
+    ),
+    run: (readField) => callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedKeyValues(readField) } }),
+  };
+}
+
+export function changeCommand({ id: ref, name, image }: ServiceView): DialogAction | undefined {
+  if (isServerlessFunction({ image })) return undefined;
+  const renderDetail = ({ spec }: ServiceDetailView): VNode => (
+    <label>
+      Command, as a list in JSON
+      <textarea
+        name="command"
+        rows={4}
+        defaultValue={JSON.stringify(spec.template.container.command ?? [])}
+        spellcheck={false}
+      />
+    </label>
+  );
+  return {
+    buttonLabel: "Change command",
+    confirmLabel: "Update",
+    subject: name,
+    effectText: NEW_VERSION_EFFECT,
+    fields: <ServiceDetailLoader id={ref} renderDetail={renderDetail} />,
+    run: (readField) =>
+      callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(readField("command")) } }),
+  };
+}
+
+/** Only parses the JSON. The coordinator validates the contents. */
+function parseCommand(text: string): readonly string[] {
+  try {
+    return JSON.parse(text) as readonly string[];
+  } catch {
+    throw new Error('the command is not valid JSON: write it like ["serve", "--port", "80"]');
+  }
+}
+
+export function scale({ id: ref, name }: ServiceView, replicas: number): DialogAction {
+  return {
+    buttonLabel: "Scale",
+    subject: name,
+    effectText: `davit starts or stops tasks; 0 stops the service. ${COMPOSE_FILE_REMINDER}`,
+    fields: (
+      <label>
+        Replicas
+        <input name="replicas" type="number" min={0} defaultValue={String(replicas)} required />
+      </label>
+    ),
+    run: (readField) =>
+      callApi("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(readField("replicas")) } }),
+  };
+}
+
+export function restart({ id: ref, name }: ServiceView): DialogAction {
+  const effectText = "davit replaces all tasks with new ones of the same version, as in an update.";
+  return {
+    buttonLabel: "Restart",
+    subject: name,
+    effectText,
+    run: () => callApi("POST /v1/services/{ref}/restart", { ref }),
+  };
+}
+
+export function rollBack({ id: ref, name, version }: ServiceView, to: number): DialogAction {
+  const renderDetail = (detail: ServiceDetailView): VNode => (
+    <>
+      <VersionDiff detail={detail} fromVersion={version} toVersion={to} />
+      {detail.versions.some((entry) => entry.version === to && !entry.stable) && (
+        <p class="notice warn">Version {to} has never run without a failure for its whole monitor period.</p>
+      )}
+    </>
+  );
+  return {
+    buttonLabel: to < version ? "Roll back" : "Switch to it",
+    subject: name,
+    effectText: `The service goes from version ${version} to version ${to}.`,
+    fields: <ServiceDetailLoader id={ref} renderDetail={renderDetail} />,
+    run: () => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
+  };
+}
+
+/**
+ * Returns the action that rolls back to the previous version. Returns undefined during an update, because the update
+ * has its own rollback button. Also returns undefined after a rollback, because the previous version is then the
+ * version that was rolled back.
+ */
+export function undoUpdate(service: ServiceView): DialogAction | undefined {
+  const { version, previousVersion = version } = service;
+  const isUpdating = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
+  return previousVersion < version && !isUpdating ? rollBack(service, previousVersion) : undefined;
+}
+
+export function setMaintenance({ id: ref, name }: ServiceView, on: boolean): DialogAction {
+  return {
+    buttonLabel: on ? "Show maintenance page" : "End maintenance",
+    subject: name,
+    effectText: on
+      ? "Visitors to the service's host names get the maintenance page. The tasks keep running."
+      : "Visitors reach the service again.",
+    run: () => callApi("POST /v1/services/{ref}/maintenance", { ref, body: { on } }),
+  };
+}
+
+type DetailProps = {
+  readonly id: string;
+  readonly index?: number;
+  readonly renderDetail: (detail: ServiceDetailView) => VNode;
+};
+
+/**
+ * Loads a service's details, including its specifications, and reloads them when `index` (the service's revision
+ * number) changes.
+ */
+export function ServiceDetailLoader({ id, index, renderDetail: render }: DetailProps): VNode {
+  const { value, failure } = useQuery("GET /v1/services/{ref}", { ref: id }, index);
+  return value === undefined ? <LoadingOrFailure failure={failure} description="the settings" /> : render(value);
+}

@@ -1,0 +1,51 @@
+// Opens a shell on a host as the CLI's user, with the keys, jump hosts and known hosts from that user's SSH files.
+// Unknown host keys are rejected.
+
+import type { Duplex } from "node:stream";
+import type { HostShell } from "#ports/host-shell.ts";
+import type { Connection } from "../connection/connection.ts";
+import { resolveOptionsOf, resolveRoute, type SshFiles } from "../config/resolve.ts";
+import { execGreeted } from "../connection/dial.ts";
+import { RELAY_COMMAND, RELAY_GREETING } from "../base/paths.ts";
+import { userLoginsOf } from "./user-logins.ts";
+import { waitingForFreeSession } from "../connection/session-limit.ts";
+import { openRootShell } from "./user-connection.ts";
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+/** Opens a shell with root access, directly or through sudo. Rejects with `preflight_failed` if neither works. */
+export async function openUserRootShell(
+  target: string,
+  environment: Environment,
+  sudoPassword: string | undefined,
+  files?: SshFiles,
+): Promise<HostShell> {
+  const { shell, problems } = await openRootShell(await connectWithUserFiles(target, environment, files), sudoPassword);
+  const [problem] = problems;
+  if (problem === undefined) return shell;
+  await shell.close();
+  throw problem;
+}
+
+/**
+ * Connects with a key that may run only `davit relay`. Each stream to the API is one SSH session.
+ * `dial` resolves only after the relay has printed its greeting. So if the relay fails to start, the error contains
+ * the relay's own message.
+ */
+export async function openRelay(
+  target: string,
+  environment: Environment,
+): Promise<{ readonly dial: () => Promise<Duplex>; readonly closed: Promise<string> }> {
+  const connection = await connectWithUserFiles(target, environment);
+  const open = (): Promise<Duplex> => execGreeted(connection, RELAY_COMMAND, RELAY_GREETING);
+  return { dial: waitingForFreeSession(open), closed: connection.closed };
+}
+
+/** Returns the command's connection to "[user@]host[:port]". Rejects with `ssh_failed`. */
+export async function connectWithUserFiles(
+  target: string,
+  environment: Environment,
+  files?: SshFiles,
+): Promise<Connection> {
+  return await userLoginsOf(environment).connect(resolveRoute(target, resolveOptionsOf(environment, files)));
+}

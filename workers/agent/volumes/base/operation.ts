@@ -1,0 +1,56 @@
+// Defines what a volume operation gets from the agent: access to the host, and the streams of its request.
+
+import { DavitError } from "#core/base/errors.ts";
+import type { TrialStart } from "#core/protocol/verify-calls.ts";
+import type { VolumeOperationName, VolumeRequest, VolumeResult } from "#core/protocol/volume-operations.ts";
+import type { Clock } from "#ports/clock.ts";
+import type { EngineVolumes } from "#ports/engine-volumes.ts";
+import type { ProgramObserver } from "./program.ts";
+
+export type StartRequest = {
+  readonly volume: string;
+  readonly restoredVolume: string;
+  readonly startedBefore: readonly string[];
+  readonly signal: AbortSignal;
+};
+
+export interface TrialRunner {
+  /** Runs a trial restore, whose volumes count as leftovers before and afterwards. */
+  during<Result>(name: string, run: () => Promise<Result>): Promise<Result>;
+  /** Tries one task of each service that writes to the volume. */
+  startServices(request: StartRequest): Promise<readonly TrialStart[]>;
+}
+
+export type VolumeOperationDeps = {
+  readonly volumes: EngineVolumes;
+  readonly clock: Clock;
+  readonly clusterId: string;
+  /** The agent's directory on disk. */
+  readonly stateDir: string;
+  /** The agent's directory on tmpfs. */
+  readonly runtimeDir: string;
+  /** Lowers the CPU and disk priority of a program. */
+  readonly lowerPriority?: ProgramObserver;
+  /** Starts services on restored backups. Without it, a verification only compares files. */
+  readonly trials?: TrialRunner;
+};
+
+export type OperationContext = VolumeOperationDeps & {
+  readonly input: AsyncIterable<Uint8Array>;
+  /** Sends bytes to the coordinator. Resolves when more can be sent. */
+  readonly output: (bytes: Uint8Array) => Promise<void>;
+  /** Aborts when the coordinator closes the connection. */
+  readonly signal: AbortSignal;
+};
+
+export type VolumeOperation<Name extends VolumeOperationName> = (
+  context: OperationContext,
+  request: VolumeRequest<Name>,
+) => Promise<VolumeResult<Name>>;
+
+/** The direct connection between two nodes failed. The coordinator then relays their data. */
+export class PeerConnectionError extends DavitError {
+  constructor(message: string, cause?: unknown) {
+    super("unavailable", message, { cause });
+  }
+}
