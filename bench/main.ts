@@ -4,12 +4,12 @@
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { cleanLab } from "#test/lab/cluster.ts";
-import { BENCH_PLACE, Lab, placeFrom } from "#test/lab/lab.ts";
-import { runOrThrow } from "#test/lab/run-command.ts";
+import { cleanLab } from "#test/lab/harness/cluster.ts";
+import { BENCH_PLACE, Lab, placeFrom } from "#test/lab/harness/lab.ts";
+import { runOrThrow } from "#test/lab/harness/run-command.ts";
 import { BENCHMARKS } from "./benchmarks.ts";
 import { measuredCommit, writeResult } from "./results.ts";
-import { renderTable, type Row } from "./statistics.ts";
+import { renderTable, type Row } from "./harness/statistics.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DEFAULT_RUNS = 3;

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
 import { basename, join } from "node:path";
-import type { Row } from "./statistics.ts";
+import type { Row } from "./harness/statistics.ts";
 
 const FOLDER = join(import.meta.dirname, "results");
 const BYTES_PER_GIB = 2 ** 30;

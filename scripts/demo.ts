@@ -3,8 +3,8 @@
 // --once the demo removes everything and prints the check counts; otherwise the lab keeps running.
 
 import { join } from "node:path";
-import { BINARY, cleanLab, joinNodes, waitUntil } from "#test/lab/cluster.ts";
-import { runOrThrow } from "#test/lab/run-command.ts";
+import { BINARY, cleanLab, joinNodes, waitUntil } from "#test/lab/harness/cluster.ts";
+import { runOrThrow } from "#test/lab/harness/run-command.ts";
 import { pushShopImages } from "./demo/shop-images.ts";
 import {
   createDemoEnvironment,

@@ -46,7 +46,9 @@ function setUp(): { readonly root?: string; readonly lab?: string } {
   if (process.getuid?.() !== 0 || fails("unshare", "--net", "--mount", "true"))
     return forBoth("it needs root on Linux, with the right to create namespaces");
   if (fails("node", "scripts/setup.mjs", "tools", "browser")) return forBoth("its packages could not be installed");
-  return needs("lab") && fails("test/lab/lab", "prepare", "quiet") ? { lab: "npm run lab -- prepare fails" } : {};
+  return needs("lab") && fails("test/lab/harness/hosts/lab", "prepare", "quiet")
+    ? { lab: "npm run lab -- prepare fails" }
+    : {};
 }
 
 async function execute({ part, files }: Step, isBackground: boolean): Promise<Counts> {

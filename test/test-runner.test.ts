@@ -30,10 +30,10 @@ test("the tools and the unit tests together include all of the check", () => {
 });
 
 test("named parts and files run alone, and a name that matches nothing is refused", () => {
-  const steps = selectSteps("test", ["lint", "./test/lab/long/faults.test.ts"], FILES);
+  const steps = selectSteps("test", ["lint", "./test/lab/nodes/faults.test.ts"], FILES);
   expect(steps.map(({ part, files }) => [part.name, files])).toEqual([
     ["lint", []],
-    ["long", ["test/lab/long/faults.test.ts"]],
+    ["long", ["test/lab/nodes/faults.test.ts"]],
   ]);
   expect(() => selectSteps("test", ["lint", "tutoral"], FILES)).toThrow("'tutoral' is no test file");
 });

@@ -3,9 +3,9 @@
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { CoordinatorProcess } from "#test/lab/cluster.ts";
-import { DEMO_PLACE, type EngineContainer, Lab, placeFrom } from "#test/lab/lab.ts";
-import { runOrThrow } from "#test/lab/run-command.ts";
+import { CoordinatorProcess } from "#test/lab/harness/cluster.ts";
+import { DEMO_PLACE, type EngineContainer, Lab, placeFrom } from "#test/lab/harness/lab.ts";
+import { runOrThrow } from "#test/lab/harness/run-command.ts";
 
 export const SHOP = join(import.meta.dirname, "..", "..", "examples", "shop");
 export const WEB_PORT = 8080;

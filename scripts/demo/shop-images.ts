@@ -4,7 +4,7 @@
 import { chmod, copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Lab } from "#test/lab/lab.ts";
+import type { Lab } from "#test/lab/harness/lab.ts";
 
 const SOURCE = join(import.meta.dirname, "..", "..", "examples", "shop", "lab");
 const APPLETS = ["sh", "httpd", "wget", "hostname", "cat", "kill", "sync", "timeout", "wc"];

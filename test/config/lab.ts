@@ -25,7 +25,7 @@ export default defineConfig({
     maxConcurrency: 8,
     sequence: { sequencer: SharedLast },
     include: ["test/lab/*.test.ts"],
-    globalSetup: ["test/lab/global-setup.ts"],
+    globalSetup: ["test/lab/harness/global-setup.ts"],
     setupFiles: ["test/properties.ts"],
     // The summary of a run shows only the message of a failed assertion, so the values must be in it.
     chaiConfig: { truncateThreshold: 2_000 },

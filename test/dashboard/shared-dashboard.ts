@@ -9,7 +9,7 @@ import { onTestFinished } from "vitest";
 import { startDashboardServer } from "#coordinator/dashboard/server.ts";
 import { Tunnel } from "#core/protocol/tunnel.ts";
 import { createHasher } from "#system/hasher.ts";
-import { pemFor } from "#test/agent/ingress/controller-fixture.ts";
+import { pemFor } from "#test/agent/network/ingress/controller-fixture.ts";
 import type { Serving } from "#test/api/serving.ts";
 import { FakeClock } from "#test/fakes/fake-clock.ts";
 

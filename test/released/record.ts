@@ -12,11 +12,11 @@ import type { RolloutView } from "#contract/services/rollouts.ts";
 import type { VolumeView } from "#contract/volumes/volumes.ts";
 import { MEMBER_FILE } from "#core/pair/pair-record.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { acmeServerOf, startAcmeServer } from "#test/lab/acme-server.ts";
-import { cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "#test/lab/cluster.ts";
-import { testLab } from "#test/lab/lab.ts";
-import { InstalledCoordinator } from "#test/lab/pair-cluster.ts";
-import { runOrThrow } from "#test/lab/run-command.ts";
+import { acmeServerOf, startAcmeServer } from "#test/lab/harness/servers/acme-server.ts";
+import { cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "#test/lab/harness/cluster.ts";
+import { testLab } from "#test/lab/harness/lab.ts";
+import { InstalledCoordinator } from "#test/lab/harness/pair-cluster.ts";
+import { runOrThrow } from "#test/lab/harness/run-command.ts";
 import { SECRETS, writeBlobs } from "./recorded-files.ts";
 
 const FILES = ["davit.db", "secret.key", MEMBER_FILE] as const;

@@ -1,5 +1,5 @@
 // Tests the request that each kind of HTTP channel gets, against a server on loopback. The message contains text that
-// chat services would take for mentions and markup. test/lab/email.test.ts tests e-mail.
+// chat services would take for mentions and markup. test/lab/monitoring/email.test.ts tests e-mail.
 
 import { Webhook } from "standardwebhooks";
 import { describe, expect, test } from "vitest";

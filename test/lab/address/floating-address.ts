@@ -1,10 +1,10 @@
 // Deploys examples/floating-address in a lab, and finds out which hosts have the address.
 
 import { join } from "node:path";
-import type { Cluster } from "../cluster.ts";
-import { exampleBuilder } from "../example-builder.ts";
-import type { Lab } from "../lab.ts";
-import { runOrThrow } from "../run-command.ts";
+import type { Cluster } from "../harness/cluster.ts";
+import { exampleBuilder } from "../harness/images/example-builder.ts";
+import type { Lab } from "../harness/lab.ts";
+import { runOrThrow } from "../harness/run-command.ts";
 
 export const FLOATING_EXAMPLE = join(import.meta.dirname, "../../../examples/floating-address");
 

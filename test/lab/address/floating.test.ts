@@ -2,9 +2,9 @@
 
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { visit } from "../chaos/requests.ts";
-import { waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
-import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
+import { waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
 import { deployFloatingAddress, findHolders, FLOATING_EXAMPLE, floatingAddress } from "./floating-address.ts";
 import {
   breakProxy,

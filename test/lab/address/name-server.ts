@@ -4,8 +4,8 @@ import { randomBytes } from "node:crypto";
 import { Resolver } from "node:dns/promises";
 import { writeFileSync } from "node:fs";
 import { buildLayers, layerPath } from "../apps/layers.ts";
-import type { Lab } from "../lab.ts";
-import { runOrThrow } from "../run-command.ts";
+import type { Lab } from "../harness/lab.ts";
+import { runOrThrow } from "../harness/run-command.ts";
 
 export const NAME_SERVER = "ns";
 

@@ -6,10 +6,10 @@ import type { ServiceView } from "#contract/services/services.ts";
 import { Attempts, nowMs } from "../chaos/attempts.ts";
 import { longestOutage } from "../chaos/report.ts";
 import { visit } from "../chaos/requests.ts";
-import { waitUntil } from "../cluster.ts";
-import type { Lab } from "../lab.ts";
-import { pushOrigin } from "../network/origin-image.ts";
-import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
+import { waitUntil } from "../harness/cluster.ts";
+import type { Lab } from "../harness/lab.ts";
+import { pushOrigin } from "../harness/network/origin-image.ts";
+import { type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
 
 const INTERVAL_MS = 100;
 /** The site counts as served after so many answers in a row. They take longer than a request can be under way. */

@@ -4,7 +4,7 @@
 import { Resolver } from "node:dns/promises";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { expect } from "vitest";
-import { runCommand, runOrThrow } from "../run-command.ts";
+import { runCommand, runOrThrow } from "../harness/run-command.ts";
 import { eventually, type Project } from "./project.ts";
 
 export type Application = {

@@ -1,7 +1,7 @@
 // Runs the applications with davit on three nodes, one with each kind of Docker.
 
 import { beforeAll, expect, test } from "vitest";
-import { testLab } from "../lab.ts";
+import { testLab } from "../harness/lab.ts";
 import { startDavit } from "./platforms.ts";
 import { CHOSEN, type Results, runTrial, TRIAL_MS } from "./trial.ts";
 

@@ -3,7 +3,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Lab } from "../lab.ts";
+import type { Lab } from "../harness/lab.ts";
 import { buildLayers, layerPath } from "./layers.ts";
 
 type Image = {

@@ -3,8 +3,8 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { CACHE, condaProgram } from "../conda-programs.ts";
-import { runOrThrow } from "../run-command.ts";
+import { CACHE, condaProgram } from "../harness/conda-programs.ts";
+import { runOrThrow } from "../harness/run-command.ts";
 
 const FOLDER = join(CACHE, "apps");
 const DEBIAN = join(process.env["BASE"] ?? "/var/lib/davit-lab/base", "bookworm", "bare");

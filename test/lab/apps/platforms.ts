@@ -4,10 +4,10 @@ import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
-import { cleanLab, type CoordinatorProcess, startCluster, waitUntil } from "../cluster.ts";
-import { condaProgram } from "../conda-programs.ts";
-import type { HostKind, Lab } from "../lab.ts";
-import type { CommandResult } from "../run-command.ts";
+import { cleanLab, type CoordinatorProcess, startCluster, waitUntil } from "../harness/cluster.ts";
+import { condaProgram } from "../harness/conda-programs.ts";
+import type { HostKind, Lab } from "../harness/lab.ts";
+import type { CommandResult } from "../harness/run-command.ts";
 
 export type Verb = "deploy" | "restart" | "status" | "tasks" | "logs" | "remove";
 

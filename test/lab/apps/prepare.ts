@@ -1,7 +1,7 @@
 // Downloads and builds all that the applications' tests need, so that they can run without the internet afterwards.
 
-import { condaProgram } from "../conda-programs.ts";
-import { testLab } from "../lab.ts";
+import { condaProgram } from "../harness/conda-programs.ts";
+import { testLab } from "../harness/lab.ts";
 import { ALL_LAYERS } from "./images.ts";
 import { buildLayers } from "./layers.ts";
 

@@ -2,8 +2,8 @@
 
 import { appendFileSync, cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { waitUntil } from "../cluster.ts";
-import { type CommandResult, runOrThrow } from "../run-command.ts";
+import { waitUntil } from "../harness/cluster.ts";
+import { type CommandResult, runOrThrow } from "../harness/run-command.ts";
 import type { Platform, Verb } from "./platforms.ts";
 
 export const PROJECTS = join(import.meta.dirname, "projects");

@@ -1,7 +1,7 @@
 // Runs three applications with small images on two nodes, which is quick enough for each change.
 
 import { beforeAll, expect, test } from "vitest";
-import { testLab } from "../lab.ts";
+import { testLab } from "../harness/lab.ts";
 import { startDavit } from "./platforms.ts";
 import { type Results, runTrial, TRIAL_MS } from "./trial.ts";
 

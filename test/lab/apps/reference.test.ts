@@ -1,7 +1,7 @@
 // Runs the applications with the real Docker Compose, which shows that the questions to davit are fair.
 
 import { beforeAll, expect, test } from "vitest";
-import { testLab } from "../lab.ts";
+import { testLab } from "../harness/lab.ts";
 import { startCompose } from "./platforms.ts";
 import { CHOSEN, type Results, runTrial, TRIAL_MS } from "./trial.ts";
 

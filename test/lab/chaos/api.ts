@@ -1,6 +1,6 @@
 // Calls the API of a coordinator in a chaos run, with a time limit, because its host may hang.
 
-import type { PairCluster } from "../pair-cluster.ts";
+import type { PairCluster } from "../harness/pair-cluster.ts";
 
 /** A write waits up to 2 s for a standby that has died. */
 const TIMEOUT_MS = 4_000;

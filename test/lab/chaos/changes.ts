@@ -4,9 +4,9 @@
 import { join } from "node:path";
 import type { SecretView } from "#contract/access/secrets.ts";
 import type { ServiceDetailView } from "#contract/services/services.ts";
-import { BINARY } from "../cluster.ts";
-import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
-import { type CommandResult, runCommand } from "../run-command.ts";
+import { BINARY } from "../harness/cluster.ts";
+import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
+import { type CommandResult, runCommand } from "../harness/run-command.ts";
 import { callApi } from "./api.ts";
 import { type Attempts, nowMs } from "./attempts.ts";
 import { ATTEMPT_INTERVAL_MS, type PrimaryClaim } from "./report.ts";

@@ -2,8 +2,8 @@
 
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
-import { fillDisk, freeDisk, freezeDisk, thawDisk } from "../host-disk.ts";
-import type { Lab } from "../lab.ts";
+import { fillDisk, freeDisk, freezeDisk, thawDisk } from "../harness/host-disk.ts";
+import type { Lab } from "../harness/lab.ts";
 import type { Fault, FaultKind } from "./schedule.ts";
 
 type Step = (lab: Lab, fault: Fault) => Promise<unknown>;

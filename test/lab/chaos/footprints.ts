@@ -3,7 +3,7 @@
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { INSTALLED_DATA_DIR, STATE_DIR } from "#ssh/base/paths.ts";
-import type { PairCluster } from "../pair-cluster.ts";
+import type { PairCluster } from "../harness/pair-cluster.ts";
 import { type Attempts, nowMs } from "./attempts.ts";
 import { type Footprint, FOOTPRINT_HEADER, footprintLine, parseFootprints } from "./report.ts";
 

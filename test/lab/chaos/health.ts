@@ -7,7 +7,7 @@ import type { StandbyView } from "#contract/cluster/standby.ts";
 import type { ClusterProblem, StatusView } from "#contract/monitoring/status.ts";
 import type { TaskView } from "#contract/services/tasks.ts";
 import { findHolders, floatingAddress } from "../address/floating-address.ts";
-import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
+import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
 import { callApi } from "./api.ts";
 import { within } from "./attempts.ts";
 import { HTTP_SERVICES, request, visit } from "./requests.ts";

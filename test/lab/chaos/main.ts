@@ -4,10 +4,10 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { cleanLab } from "../cluster.ts";
-import { buildBinary } from "../global-setup.ts";
-import { DEMO_PLACE, Lab, placeFrom } from "../lab.ts";
-import { startPairCluster } from "../pair-cluster.ts";
+import { cleanLab } from "../harness/cluster.ts";
+import { buildBinary } from "../harness/global-setup.ts";
+import { DEMO_PLACE, Lab, placeFrom } from "../harness/lab.ts";
+import { startPairCluster } from "../harness/pair-cluster.ts";
 import { findingsOf, renderReport } from "./report.ts";
 import { ChaosRun, log } from "./run.ts";
 

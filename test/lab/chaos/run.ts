@@ -5,11 +5,11 @@ import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } fr
 import { loadavg } from "node:os";
 import { join } from "node:path";
 import { deployFloatingAddress, floatingAddress } from "../address/floating-address.ts";
-import { waitUntil } from "../cluster.ts";
-import { diskOf } from "../host-disk.ts";
-import { pushOrigin } from "../network/origin-image.ts";
-import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
-import { pushPostgres } from "../postgres-image.ts";
+import { waitUntil } from "../harness/cluster.ts";
+import { diskOf } from "../harness/host-disk.ts";
+import { pushOrigin } from "../harness/network/origin-image.ts";
+import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
+import { pushPostgres } from "../harness/images/postgres-image.ts";
 import { callApi } from "./api.ts";
 import { Attempts, nowMs, pause } from "./attempts.ts";
 import { Changes } from "./changes.ts";

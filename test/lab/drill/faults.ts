@@ -3,8 +3,8 @@
 import { join } from "node:path";
 import type { ClusterProblem } from "#contract/monitoring/status.ts";
 import { SeededRandom } from "#test/sim/kernel/seeded-random.ts";
-import type { CoordinatorProcess } from "../cluster.ts";
-import type { Lab } from "../lab.ts";
+import type { CoordinatorProcess } from "../harness/cluster.ts";
+import type { Lab } from "../harness/lab.ts";
 
 const FAULT_COUNT = 5;
 const DEPLOY_TIMEOUT_MS = 300_000;

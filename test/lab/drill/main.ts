@@ -5,9 +5,9 @@ import { spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
-import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../cluster.ts";
-import { buildBinary } from "../global-setup.ts";
-import { DEMO_PLACE, Lab, placeFrom } from "../lab.ts";
+import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../harness/cluster.ts";
+import { buildBinary } from "../harness/global-setup.ts";
+import { DEMO_PLACE, Lab, placeFrom } from "../harness/lab.ts";
 import { chooseFaults, deployShop, type Fault } from "./faults.ts";
 
 const HOSTS = ["n1", "n2", "n3"] as const;

@@ -5,9 +5,9 @@ import { copyFileSync, mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
-import type { Cluster } from "../cluster.ts";
-import { testPlace } from "../lab.ts";
-import { LabStack } from "../stack.ts";
+import type { Cluster } from "../harness/cluster.ts";
+import { testPlace } from "../harness/lab.ts";
+import { LabStack } from "../harness/stack.ts";
 import { download, eventually, joinVms, startVms, untilHealthy, VmLab } from "./vm-lab.ts";
 
 const lab = new VmLab(testPlace());

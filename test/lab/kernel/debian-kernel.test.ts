@@ -9,9 +9,9 @@ import type { NodeView } from "#contract/nodes/nodes.ts";
 import type { StackView } from "#contract/services/stacks.ts";
 import type { UsageView } from "#contract/monitoring/usage.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { type Cluster, CoordinatorProcess } from "../cluster.ts";
-import { testPlace } from "../lab.ts";
-import { LabStack, type ServiceText } from "../stack.ts";
+import { type Cluster, CoordinatorProcess } from "../harness/cluster.ts";
+import { testPlace } from "../harness/lab.ts";
+import { LabStack, type ServiceText } from "../harness/stack.ts";
 import { davit, download, eventually, joinVms, startVms, submit, untilHealthy, VmLab } from "./vm-lab.ts";
 
 const MIB = 2 ** 20;

@@ -2,10 +2,10 @@
 // hosts do not have. They show the replacement on another node; here one host is enough.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { Cluster } from "../cluster.ts";
-import { testPlace } from "../lab.ts";
-import { LabStack } from "../stack.ts";
-import { HOLD_STARTS, LOG_FOLDER, writerService } from "../writers.ts";
+import type { Cluster } from "../harness/cluster.ts";
+import { testPlace } from "../harness/lab.ts";
+import { LabStack } from "../harness/stack.ts";
+import { HOLD_STARTS, LOG_FOLDER, writerService } from "../harness/writers.ts";
 import { eventually, joinVms, startVms, submit, untilHealthy, VmLab } from "./vm-lab.ts";
 
 const CGROUPS = "/sys/fs/cgroup/system.slice/system-davit_*.slice";

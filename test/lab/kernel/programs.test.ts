@@ -2,9 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { UsageView } from "#contract/monitoring/usage.ts";
-import type { Cluster } from "../cluster.ts";
-import { testPlace } from "../lab.ts";
-import { LabStack } from "../stack.ts";
+import type { Cluster } from "../harness/cluster.ts";
+import { testPlace } from "../harness/lab.ts";
+import { LabStack } from "../harness/stack.ts";
 import { davit, download, eventually, joinVms, startVms, submit, untilHealthy, VmLab } from "./vm-lab.ts";
 
 const MIB = 1_024 ** 2;

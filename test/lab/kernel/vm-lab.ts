@@ -3,10 +3,10 @@
 
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { cleanLab, type Cluster, CoordinatorProcess, waitUntil } from "../cluster.ts";
-import { Lab } from "../lab.ts";
-import { type CommandResult, runOrThrow, runCommand } from "../run-command.ts";
-import type { LabStack, ServiceText } from "../stack.ts";
+import { cleanLab, type Cluster, CoordinatorProcess, waitUntil } from "../harness/cluster.ts";
+import { Lab } from "../harness/lab.ts";
+import { type CommandResult, runOrThrow, runCommand } from "../harness/run-command.ts";
+import type { LabStack, ServiceText } from "../harness/stack.ts";
 
 /** The limit of every command and wait. Only one that hangs takes so long. */
 export const VM_TIMEOUT_MS = 900_000;

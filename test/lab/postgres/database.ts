@@ -3,12 +3,12 @@
 
 import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { waitUntil } from "../cluster.ts";
-import { exampleBuilder } from "../example-builder.ts";
-import type { Lab } from "../lab.ts";
-import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
-import { type CommandOptions, runOrThrow } from "../run-command.ts";
-import { LabStack } from "../stack.ts";
+import { waitUntil } from "../harness/cluster.ts";
+import { exampleBuilder } from "../harness/images/example-builder.ts";
+import type { Lab } from "../harness/lab.ts";
+import { type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
+import { type CommandOptions, runOrThrow } from "../harness/run-command.ts";
+import { LabStack } from "../harness/stack.ts";
 
 const EXAMPLE = join(import.meta.dirname, "../../../examples/postgres-ha");
 const OVERRIDE = "compose.override.yaml";

@@ -5,8 +5,8 @@ import { appendFileSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { FAULT_STEPS } from "../chaos/faults.ts";
-import { joinNodes, waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
+import { joinNodes, waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
 import { type Database, type Roles, startDatabase, WAIT_MS } from "./database.ts";
 import { expectNoLoss, Writer } from "./writer.ts";
 

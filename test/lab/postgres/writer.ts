@@ -3,7 +3,7 @@
 
 import { expect, onTestFinished } from "vitest";
 import { Ledger } from "../chaos/ledger.ts";
-import { waitUntil } from "../cluster.ts";
+import { waitUntil } from "../harness/cluster.ts";
 import { type Database, WAIT_MS } from "./database.ts";
 
 const INTERVAL_MS = 50;

@@ -4,8 +4,8 @@ import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { AGENT_BINARY } from "#ssh/base/paths.ts";
-import { BINARY } from "../cluster.ts";
-import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
+import { BINARY } from "../harness/cluster.ts";
+import { MEMBERS, type PairCluster } from "../harness/pair-cluster.ts";
 
 export type Build = { readonly path: string; readonly sha256: string };
 

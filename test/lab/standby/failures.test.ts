@@ -4,11 +4,11 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { StandbyView } from "#contract/cluster/standby.ts";
 import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { joinNodes, waitUntil } from "../cluster.ts";
-import { fillDisk, freeDisk, freezeDisk, thawDisk } from "../host-disk.ts";
-import { testLab } from "../lab.ts";
-import { type PairCluster, type Roles, startPairCluster } from "../pair-cluster.ts";
-import type { LabStack } from "../stack.ts";
+import { joinNodes, waitUntil } from "../harness/cluster.ts";
+import { fillDisk, freeDisk, freezeDisk, thawDisk } from "../harness/host-disk.ts";
+import { testLab } from "../harness/lab.ts";
+import { type PairCluster, type Roles, startPairCluster } from "../harness/pair-cluster.ts";
+import type { LabStack } from "../harness/stack.ts";
 import { deployShop, type Fault, runFault, WEB_REPLICAS } from "./fault.ts";
 
 const lab = testLab();

@@ -1,8 +1,8 @@
 // Cuts the power of the primary's host again and again, under continuous changes. STANDBY_KILLS sets the number.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { testLab } from "../lab.ts";
-import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
 import { deployShop, runFault } from "./fault.ts";
 
 const lab = testLab();

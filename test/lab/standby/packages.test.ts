@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Packer } from "../../../scripts/package/archive.ts";
 import { debianPackage } from "../../../scripts/package/debian.ts";
-import { testLab } from "../lab.ts";
-import { MEMBERS, type PairCluster, startPairCluster } from "../pair-cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { MEMBERS, type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
 import { type Build, buildsInUse, makeBuild } from "./builds.ts";
 import { deployShop, runFault } from "./fault.ts";
 

@@ -4,11 +4,11 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceDetailView } from "#contract/services/services.ts";
 import { AGENT_BINARY, INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
-import { buildOldVersion } from "../old-version.ts";
-import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
-import { runOrThrow } from "../run-command.ts";
+import { waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { buildOldVersion } from "../harness/old-version.ts";
+import { type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
+import { runOrThrow } from "../harness/run-command.ts";
 import { deployShop, runFault } from "./fault.ts";
 
 const lab = testLab();

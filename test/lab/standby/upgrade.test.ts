@@ -7,10 +7,10 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { INSTALLED_DATA_DIR } from "#ssh/base/paths.ts";
-import { BINARY, waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
-import { buildOldVersion } from "../old-version.ts";
-import { MEMBERS, type PairCluster, startPairCluster } from "../pair-cluster.ts";
+import { BINARY, waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { buildOldVersion } from "../harness/old-version.ts";
+import { MEMBERS, type PairCluster, startPairCluster } from "../harness/pair-cluster.ts";
 import { buildsInUse, makeBuild } from "./builds.ts";
 import { deployShop, runFault } from "./fault.ts";
 

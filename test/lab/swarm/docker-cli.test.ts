@@ -4,10 +4,15 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { cleanLab, type Cluster, startCluster } from "../cluster.ts";
-import { type DockerSocket, type DockerVersion, installDockerPrograms, serveDockerSocket } from "../docker-programs.ts";
-import { testLab } from "../lab.ts";
-import { type CommandResult, runCommand, runOrThrow } from "../run-command.ts";
+import { cleanLab, type Cluster, startCluster } from "../harness/cluster.ts";
+import {
+  type DockerSocket,
+  type DockerVersion,
+  installDockerPrograms,
+  serveDockerSocket,
+} from "../harness/docker-programs.ts";
+import { testLab } from "../harness/lab.ts";
+import { type CommandResult, runCommand, runOrThrow } from "../harness/run-command.ts";
 import { scriptFiles, scriptSteps } from "./script.ts";
 
 const lab = testLab();

@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceView } from "#contract/services/services.ts";
-import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
-import { type DockerSocket, installDockerPrograms, serveDockerSocket } from "../docker-programs.ts";
-import { testLab } from "../lab.ts";
-import { type CommandOptions, runCommand, runOrThrow } from "../run-command.ts";
+import { type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
+import { type DockerSocket, installDockerPrograms, serveDockerSocket } from "../harness/docker-programs.ts";
+import { testLab } from "../harness/lab.ts";
+import { type CommandOptions, runCommand, runOrThrow } from "../harness/run-command.ts";
 import { scriptFiles } from "./script.ts";
 
 const lab = testLab();

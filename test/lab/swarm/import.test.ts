@@ -5,9 +5,9 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
-import { pushPostgres } from "../postgres-image.ts";
+import { BINARY, cleanLab, waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
+import { pushPostgres } from "../harness/images/postgres-image.ts";
 import { runBlock } from "../tutorial/reader-shell.ts";
 import { readSteps } from "../tutorial/steps.ts";
 

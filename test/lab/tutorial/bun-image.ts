@@ -3,8 +3,8 @@
 
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Lab } from "../lab.ts";
-import { runOrThrow } from "../run-command.ts";
+import type { Lab } from "../harness/lab.ts";
+import { runOrThrow } from "../harness/run-command.ts";
 
 export async function pushBun(lab: Lab, name: string): Promise<void> {
   const folder = mkdtempSync(join(lab.directory, "bun-"));

@@ -5,10 +5,10 @@
 import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
-import { BINARY, cleanLab } from "../cluster.ts";
-import type { Lab } from "../lab.ts";
-import { openLaptop } from "../laptop.ts";
-import { pushPostgres } from "../postgres-image.ts";
+import { BINARY, cleanLab } from "../harness/cluster.ts";
+import type { Lab } from "../harness/lab.ts";
+import { openLaptop } from "../harness/laptop.ts";
+import { pushPostgres } from "../harness/images/postgres-image.ts";
 import { pushBun } from "./bun-image.ts";
 import { runBlock } from "./reader-shell.ts";
 import { readSteps } from "./steps.ts";

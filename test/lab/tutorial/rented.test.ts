@@ -2,8 +2,8 @@
 // not reach each other.
 
 import { expect, test } from "vitest";
-import { testLab } from "../lab.ts";
-import { allowOnlySudoUser } from "../laptop.ts";
+import { testLab } from "../harness/lab.ts";
+import { allowOnlySudoUser } from "../harness/laptop.ts";
 import { followTutorial, HOSTS } from "./follow-tutorial.ts";
 
 const lab = testLab();

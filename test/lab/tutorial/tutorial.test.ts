@@ -1,8 +1,8 @@
 // Runs the tutorial on three bare hosts.
 
 import { expect, test } from "vitest";
-import { testLab } from "../lab.ts";
-import { allowOnlySudoUser } from "../laptop.ts";
+import { testLab } from "../harness/lab.ts";
+import { allowOnlySudoUser } from "../harness/laptop.ts";
 import { followTutorial, HOSTS } from "./follow-tutorial.ts";
 
 const lab = testLab();

@@ -3,8 +3,8 @@
 
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { CACHE } from "../conda-programs.ts";
-import { runOrThrow } from "../run-command.ts";
+import { CACHE } from "../harness/conda-programs.ts";
+import { runOrThrow } from "../harness/run-command.ts";
 
 const SOURCES = join(import.meta.dirname, "projects");
 export const BUILDS = join(CACHE, "web");

@@ -5,8 +5,8 @@ import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { expectText, startChromium, visit } from "#test/browser/chromium.ts";
-import { BINARY, type Cluster, startCluster, waitUntil } from "../cluster.ts";
-import { testLab } from "../lab.ts";
+import { BINARY, type Cluster, startCluster, waitUntil } from "../harness/cluster.ts";
+import { testLab } from "../harness/lab.ts";
 import { buildProjects, BUILDS } from "./prepare.ts";
 
 type Ask = (path: string, body?: FormData) => Promise<Response>;

@@ -91,7 +91,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "leaseWaitReason",
     find: "if (input.leaseLeftMs(leaseMs) <= START_MARGIN_MS)",
     replace: "if (leaseMs === 0)",
-    test: { file: "test/agent/task-lease.test.ts", title: "may not start, even if the watchdog works" },
+    test: { file: "test/agent/fence/task-lease.test.ts", title: "may not start, even if the watchdog works" },
   },
   {
     name: "a replacement is placed before the end of its predecessor is committed",

@@ -118,7 +118,7 @@ const TRUST: readonly Mutant[] = [
     in: "AssignmentStore.receive",
     find: "this.#queue.run(() => this.#receive(delta));",
     replace: "this.#receive(delta);",
-    test: { file: "test/agent/session-order.test.ts", title: "when two coordinator sessions overlap" },
+    test: { file: "test/agent/session/session-order.test.ts", title: "when two coordinator sessions overlap" },
   },
   {
     name: "an agent accepts any epoch chain",
@@ -415,7 +415,7 @@ const AGENTS: readonly Mutant[] = [
     in: "planCreate",
     find: "run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;",
     replace: "run;",
-    test: { file: "test/agent/attempts.test.ts", title: "counts as begun now" },
+    test: { file: "test/agent/tasks/attempts.test.ts", title: "counts as begun now" },
   },
 ];
 

@@ -3,7 +3,7 @@
 
 import type { Mutant } from "./mutant.ts";
 
-const COMMANDS = "test/cli/volume-backups.test.ts";
+const COMMANDS = "test/cli/commands/volumes/volume-backups.test.ts";
 const FORMER_VOLUMES = "test/coordinator/volumes/former-volumes.test.ts";
 const REPLACED_DATA = "test/core/commands/volumes/replaced-data.test.ts";
 
@@ -27,14 +27,14 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "cleanSecrets",
     find: String.raw`.replace(/[\r\n]+$/, "")`,
     replace: "",
-    test: { file: "test/coordinator/volumes/restic-passwords.test.ts", title: "strips line breaks" },
+    test: { file: "test/coordinator/volumes/clients/restic-passwords.test.ts", title: "strips line breaks" },
   },
   {
     name: "a failure inside the pipe of a backup's command passes",
     in: "withPipefail",
     find: "return [...shell, text, ...args];",
     replace: "return argv;",
-    test: { file: "test/coordinator/volumes/restic-hooks.test.ts", title: "fails inside a shell pipe" },
+    test: { file: "test/coordinator/volumes/clients/restic-hooks.test.ts", title: "fails inside a shell pipe" },
   },
   {
     name: "a backup with unreadable files succeeds",
@@ -42,7 +42,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "total === 0 ?",
     replace: "true ?",
     test: {
-      file: "test/coordinator/volumes/restic-backup.test.ts",
+      file: "test/coordinator/volumes/clients/restic-backup.test.ts",
       title: "for a file that still exists, the backup fails",
     },
   },
@@ -51,7 +51,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "findDifferences",
     find: "fingerprint === undefined ||",
     replace: "fingerprint === undefined || restoredFingerprint === undefined ||",
-    test: { file: "test/coordinator/volumes/restic-restore.test.ts", title: "detects a missing file" },
+    test: { file: "test/coordinator/volumes/clients/restic-restore.test.ts", title: "detects a missing file" },
   },
   {
     name: "a restore fills the holes of sparse files",
@@ -59,7 +59,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: 'supportsSparseFiles ? ["--sparse"] : []',
     replace: "[]",
     test: {
-      file: "test/coordinator/volumes/restic-restore.test.ts",
+      file: "test/coordinator/volumes/clients/restic-restore.test.ts",
       title: "a sparse file that is larger than the disk",
     },
   },
@@ -69,7 +69,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     find: "%i %C@ %y",
     replace: "0 %T@ %y",
     test: {
-      file: "test/agent/volumes/transfer.test.ts",
+      file: "test/agent/volumes/transfer/transfer.test.ts",
       title: "the last pass of a volume move makes the copy identical",
     },
   },
@@ -78,7 +78,10 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "writeArchive",
     find: "stderrLines.length === 0 &&",
     replace: "",
-    test: { file: "test/agent/volumes/archives.test.ts", title: "a volume export fails if a file cannot be read" },
+    test: {
+      file: "test/agent/volumes/transfer/archives.test.ts",
+      title: "a volume export fails if a file cannot be read",
+    },
   },
   {
     name: "a move waits for the open connections of the only task",
@@ -92,7 +95,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "findEmptyImageVolumes",
     find: "entries?.length === 0",
     replace: "true",
-    test: { file: "test/agent/engine-answers.test.ts", title: "VOLUME paths only if they are empty" },
+    test: { file: "test/agent/engine/engine-answers.test.ts", title: "VOLUME paths only if they are empty" },
   },
   {
     name: "a deployment after a restore of the coordinator brings back an older image",
@@ -120,14 +123,20 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "stillNeededNote",
     find: "isDeclaredExternal === true",
     replace: "false",
-    test: { file: "test/cli/volume-old-data.test.ts", title: "keeps a volume that its stack has declared as external" },
+    test: {
+      file: "test/cli/commands/volumes/volume-old-data.test.ts",
+      title: "keeps a volume that its stack has declared as external",
+    },
   },
   {
     name: "an emptied volume pushes out the snapshot of an unrecorded backup",
     in: "recentBackups",
     find: "(standsForDay || precedesLoss)",
     replace: "standsForDay",
-    test: { file: "test/coordinator/volumes/restic-retention.test.ts", title: "does not push out the full snapshot" },
+    test: {
+      file: "test/coordinator/volumes/clients/restic-retention.test.ts",
+      title: "does not push out the full snapshot",
+    },
   },
   {
     name: "the snapshot of another cluster is protected for one backup only",
@@ -151,14 +160,17 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "mustKeepReplica",
     find: "wouldLoseMostData || isChanged",
     replace: "wouldLoseMostData",
-    test: { file: "test/agent/volumes/volume-store.test.ts", title: "a replica that somebody has changed by hand" },
+    test: {
+      file: "test/agent/volumes/store/volume-store.test.ts",
+      title: "a replica that somebody has changed by hand",
+    },
   },
   {
     name: "the removal of a node deletes kept data without a confirmation",
     in: "allCopies",
     find: ", ...kept]",
     replace: "]",
-    test: { file: "test/cli/volume-prune.test.ts", title: "has left, and needs a confirmation" },
+    test: { file: "test/cli/commands/volumes/volume-prune.test.ts", title: "has left, and needs a confirmation" },
   },
   {
     name: "a prune by name waits for an unmanaged container, and deletes its later writes",
@@ -175,7 +187,10 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "continuedOldCopies",
     find: "!unmanaged.some((container) => hasMounted(container, name)) &&",
     replace: "",
-    test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "own container mounts does not count as continued" },
+    test: {
+      file: "test/ssh/host-data/host-volumes.test.ts",
+      title: "own container mounts does not count as continued",
+    },
   },
   {
     name: "the removal of a node ends the hold after a restore",
@@ -214,7 +229,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "recentBackups",
     find: "nextMs > createdAtMs",
     replace: "atMs > createdAtMs",
-    test: { file: "test/coordinator/volumes/restic-retention.test.ts", title: "emptied and filled again" },
+    test: { file: "test/coordinator/volumes/clients/restic-retention.test.ts", title: "emptied and filled again" },
   },
   {
     name: "a keep that is added after a loss of data removes the last full backup",
@@ -245,14 +260,14 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "deleteVolume",
     find: "await checkHasNoMount(shell, volume);",
     replace: "",
-    test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "nobody but Docker has mounted" },
+    test: { file: "test/ssh/host-data/host-volumes.test.ts", title: "nobody but Docker has mounted" },
   },
   {
     name: "a prune deletes a folder that a container mounts by its path",
     in: "hasMounted",
     find: "|| isPathInVolume(mount, volume)",
     replace: "",
-    test: { file: "test/ssh/volumes/host-volumes.test.ts", title: "mounts its folder by its path" },
+    test: { file: "test/ssh/host-data/host-volumes.test.ts", title: "mounts its folder by its path" },
   },
   {
     name: "the previous data is deleted for an archive that tar cannot unpack",
@@ -286,7 +301,7 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "useVolumeData",
     find: "input.node === undefined",
     replace: "false",
-    test: { file: "test/cli/volume-replacement.test.ts", title: "takes other volumes back" },
+    test: { file: "test/cli/commands/volumes/volume-replacement.test.ts", title: "takes other volumes back" },
   },
   {
     name: "kept data can be pruned without --force if its node was down when the volume started empty",
@@ -300,7 +315,10 @@ export const UNSIMULATED_MUTANTS: readonly Mutant[] = [
     in: "findContinuedCopies",
     find: "|| !backend.world().state.node.has(currentNodeId)",
     replace: "",
-    test: { file: "test/cli/volume-node-removal.test.ts", title: "old copy of data on a removed node" },
+    test: {
+      file: "test/cli/commands/volumes/volume-node-removal.test.ts",
+      title: "old copy of data on a removed node",
+    },
   },
   {
     name: "old events are never deleted",

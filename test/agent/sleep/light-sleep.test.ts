@@ -1,0 +1,147 @@
+// Tests when the agent freezes and thaws the task of a service that sleeps lightly.
+
+import { expect, test } from "vitest";
+import type { ServiceRoutes } from "#core/model/network/routes.ts";
+import { type Freezer, LightSleep, type RunningContainer } from "#workers/agent/sleep/light-sleep.ts";
+import { FakeClock } from "#test/fakes/fake-clock.ts";
+import { silentLog } from "#test/fakes/silent-log.ts";
+import { template } from "#test/fakes/world-model.ts";
+import { AgentWorld, taskAssignmentOf, taskId } from "../agent-world.ts";
+
+const HEALTH = { ...template().health, probe: { kind: "http", port: 80, path: "/" }, intervalMs: 1_000 } as const;
+const TASK = taskAssignmentOf(1, { health: HEALTH });
+
+class FakeFreezer implements Freezer {
+  readonly frozen = new Set<string>();
+  readonly watches = new Set<() => void>();
+  hasClient = false;
+  /** Runs while a watch is being set up. */
+  beforeWatch: () => void = () => undefined;
+
+  hasClients(): boolean {
+    return this.hasClient;
+  }
+
+  async watchConnections(_container: RunningContainer, onConnection: () => void): Promise<() => void> {
+    this.beforeWatch();
+    this.watches.add(onConnection);
+    return () => void this.watches.delete(onConnection);
+  }
+
+  freeze({ id }: RunningContainer): void {
+    this.frozen.add(id);
+  }
+
+  thaw({ id }: RunningContainer): void {
+    this.frozen.delete(id);
+  }
+
+  thawLeftovers(): void {
+    this.frozen.clear();
+  }
+
+  connect(): void {
+    for (const onConnection of this.watches) onConnection();
+  }
+}
+
+function routes(isFrozen: boolean) {
+  const names = { serviceId: TASK.serviceId, name: "web", shortName: "web" };
+  const lists = { networks: [], ports: [], namedPorts: [], endpoints: [] };
+  const content: ServiceRoutes = {
+    kind: "service",
+    balance: "random",
+    ...names,
+    ...lists,
+    ...(isFrozen && { isFrozen }),
+  };
+  return { [`service/${TASK.serviceId}`]: { hash: String(isFrozen), content } };
+}
+
+async function sleepingAgent(freezer = new FakeFreezer()): Promise<{ world: AgentWorld; freezer: FakeFreezer }> {
+  const world = new AgentWorld();
+  world.freezer = freezer;
+  await world.start();
+  await world.assign(TASK);
+  await world.core.routes.receive({ epoch: 1, generation: 1, put: routes(true), drop: [] });
+  world.core.onRoutesReceived();
+  await world.clock.advance(10_000);
+  return { world, freezer };
+}
+
+test("a frozen task gets no health checks, and gets them again when a connection has thawed it", async () => {
+  const { world, freezer } = await sleepingAgent();
+  world.probes.set(taskId(1), { ok: false, output: "no answer" });
+  await world.clock.advance(60_000);
+  expect([freezer.frozen.size, world.status(1)]).toMatchObject([1, { healthy: true, attempt: 1 }]);
+  freezer.connect();
+  expect([freezer.frozen.size, freezer.watches.size]).toEqual([0, 0]);
+  await world.clock.advance(60_000);
+  expect(world.status(1)?.attempt).toBeGreaterThan(1);
+});
+
+test("a task that was woken stays awake without a coordinator, reports it, and sleeps again when the routes say so", async () => {
+  const [clock, freezer, reports] = [new FakeClock(), new FakeFreezer(), [] as unknown[]];
+  const sleep = new LightSleep({
+    freezer,
+    clock,
+    log: silentLog,
+    tasks: () => [TASK],
+    readyContainerOf: () => ({ id: "c1", pid: 1, address: TASK.address }),
+    reportWoken: (ids) => void reports.push(...ids),
+  });
+  sleep.start(routes(true));
+  await clock.advance(5_000);
+  freezer.connect();
+  await clock.advance(5_000);
+  expect([freezer.frozen.size, reports.splice(0)]).toEqual([0, [TASK.serviceId, TASK.serviceId, TASK.serviceId]]);
+  sleep.setRoutes(routes(false));
+  sleep.setRoutes(routes(true));
+  await clock.advance(5_000);
+  expect([freezer.frozen.size, reports]).toEqual([1, []]);
+});
+
+test("a task is not frozen while it has a client, even one that connects just before the watch begins", async () => {
+  const freezer = new FakeFreezer();
+  freezer.beforeWatch = () => void (freezer.hasClient = true);
+  const { world } = await sleepingAgent(freezer);
+  expect([freezer.frozen.size, freezer.watches.size]).toEqual([0, 0]);
+  [freezer.beforeWatch, freezer.hasClient] = [() => undefined, false];
+  await world.clock.advance(5_000);
+  expect(freezer.frozen.size).toBe(1);
+});
+
+test("a task whose connections cannot be watched is not frozen", async () => {
+  const freezer = new FakeFreezer();
+  freezer.beforeWatch = () => expect.fail("the kernel refuses a packet socket");
+  await sleepingAgent(freezer);
+  expect(freezer.frozen.size).toBe(0);
+});
+
+test.each([
+  ["is to stop", { desired: "shutdown" }],
+  ["gets new limits", { specVersion: 2 }],
+] as const)("a frozen task is thawed at once when it %s", async (_what, change) => {
+  const { world, freezer } = await sleepingAgent();
+  await world.assign({ ...TASK, ...change });
+  expect([freezer.frozen.size, freezer.watches.size]).toEqual([0, 0]);
+});
+
+test("a task is thawed for as long as a command runs in it", async () => {
+  const { world, freezer } = await sleepingAgent();
+  await world.core.lightSleep?.whileThawed(TASK.taskId, async () => {
+    await world.clock.advance(60_000);
+    expect(freezer.frozen.size).toBe(0);
+  });
+  await world.clock.advance(5_000);
+  expect(freezer.frozen.size).toBe(1);
+});
+
+test("an agent that stops thaws its tasks, and the next one freezes them again", async () => {
+  const { world, freezer } = await sleepingAgent();
+  await world.stop();
+  expect(freezer.frozen.size).toBe(0);
+  await world.start();
+  await world.clock.advance(10_000);
+  expect(freezer.frozen.size).toBe(1);
+});

@@ -1,0 +1,123 @@
+// Tests connection draining. A task that shuts down lets its open connections finish within the drain time, and does
+// not wait if there are none.
+
+import { describe, expect, test } from "vitest";
+import { AgentWorld, taskId, taskAssignmentOf } from "../agent-world.ts";
+
+const ADDRESS = taskAssignmentOf(1).address;
+
+/** Fakes the kernel's count of open connections to an address. */
+class Connections {
+  open = 0;
+  asked = 0;
+  readonly forgotten: string[] = [];
+  error: string | undefined;
+
+  async countOpenConnectionsTo(address: string): Promise<number> {
+    expect(address).toBe(ADDRESS);
+    this.asked += 1;
+    if (this.error !== undefined) throw new Error(this.error);
+    return this.open;
+  }
+
+  async deleteConnections(address: string): Promise<void> {
+    this.forgotten.push(address);
+  }
+}
+
+async function running(
+  drainMs = 30_000,
+): Promise<{ world: AgentWorld; connections: Connections; shutDown: () => Promise<void> }> {
+  const world = new AgentWorld();
+  const connections = new Connections();
+  world.connections = connections;
+  await world.start();
+  await world.assign(taskAssignmentOf(1, { drainMs }));
+  await world.clock.advance(2_000);
+  expect(world.engine.running).toHaveLength(1);
+  return { world, connections, shutDown: () => world.assign(taskAssignmentOf(1, { drainMs, desired: "shutdown" })) };
+}
+
+describe("connection draining at task shutdown", () => {
+  test("a draining task without connections stops after the agent has waited briefly for packets in flight and checked for connections once", async () => {
+    const { world, connections, shutDown } = await running();
+    await shutDown();
+    await world.clock.advance(90);
+    expect(world.engine.running).toHaveLength(1);
+    await world.clock.advance(30);
+    expect(world.engine.running).toEqual([]);
+    expect(connections.asked).toBe(1);
+    expect(connections.forgotten).toEqual([ADDRESS]);
+  });
+
+  test("a draining task keeps running while connections are open, reports why, and stops soon after the last one closes", async () => {
+    const { world, connections, shutDown } = await running();
+    connections.open = 3;
+    await shutDown();
+    await world.clock.advance(8_000);
+    expect(world.engine.running).toHaveLength(1);
+    expect(world.status(1)).toMatchObject({ state: "running", reason: "open connections have up to 30 s to end" });
+    expect(connections.asked).toBeLessThan(25);
+    connections.open = 0;
+    await world.clock.advance(1_100);
+    expect(world.engine.running).toEqual([]);
+    expect(world.status(1)).toMatchObject({ state: "shutdown", reason: "" });
+  });
+
+  test("the agent checks a draining task's connections frequently at first, so the task stops soon after short requests finish", async () => {
+    const { world, connections, shutDown } = await running();
+    connections.open = 1;
+    await shutDown();
+    await world.clock.advance(300);
+    connections.open = 0;
+    await world.clock.advance(130);
+    expect(world.engine.running).toEqual([]);
+  });
+
+  test("a draining task stops when its drain timeout expires, even if connections remain or cannot be counted", async () => {
+    for (const trouble of [undefined, "conntrack is not there"]) {
+      const { world, connections, shutDown } = await running(5_000);
+      connections.open = 1;
+      connections.error = trouble;
+      await shutDown();
+      await world.clock.advance(4_500);
+      expect(world.engine.running).toHaveLength(1);
+      await world.clock.advance(1_000);
+      expect(world.engine.running).toEqual([]);
+    }
+  });
+
+  test("an agent restart does not reset the time that a stopping task waits for its connections to close", async () => {
+    const { world, connections, shutDown } = await running(5_000);
+    connections.open = 1;
+    await shutDown();
+    await world.clock.advance(4_000);
+    await world.stop();
+    await world.start();
+    await world.clock.advance(1_500);
+    expect(world.engine.running).toEqual([]);
+  });
+
+  test("a task does not wait for connections if it is being removed, has a drain time of 0, or has exited", async () => {
+    const removed = await running();
+    removed.connections.open = 1;
+    await removed.shutDown();
+    await removed.world.assign(taskAssignmentOf(1, { drainMs: 30_000, desired: "remove" }));
+    await removed.world.clock.advance(100);
+    expect(removed.world.engine.running).toEqual([]);
+    const unreached = await running(0);
+    unreached.connections.open = 1;
+    await unreached.shutDown();
+    await unreached.world.clock.advance(100);
+    expect(unreached.connections.asked).toBe(0);
+    expect(unreached.world.engine.running).toEqual([]);
+    const ended = await running();
+    ended.connections.open = 1;
+    await ended.shutDown();
+    await ended.world.clock.advance(500);
+    const [container] = ended.world.engine.running;
+    ended.world.engine.exit(container?.id ?? "", 0);
+    await ended.world.clock.advance(100);
+    expect(ended.world.core.runs.all.get(taskId(1))?.status.state).toBe("shutdown");
+  });
+});

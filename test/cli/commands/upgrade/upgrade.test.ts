@@ -1,0 +1,278 @@
+// Tests davit upgrade against an in-memory coordinator machine: the order of its steps, its preflight checks, and how
+// it resumes.
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { inspectCoordinator } from "#cli/operations/install/coordinator-host.ts";
+import { planCoordinator, planNodes } from "#cli/commands/upgrade/plan.ts";
+import type { BackupSpec } from "#contract/services/service-spec.ts";
+import { DavitError } from "#core/base/errors.ts";
+import { asId } from "#core/base/ids.ts";
+import { PROTOCOL_VERSION } from "#core/protocol/frames.ts";
+import { serve } from "#test/api/serving.ts";
+import { CoordinatorMachine, hash, NEW_BINARY } from "../../coordinator-machine.ts";
+import { Harness } from "../../harness.ts";
+import { nodeView } from "../../views.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "davit-upgrade-"));
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+const NEW_FILE = join(folder, "davit");
+writeFileSync(NEW_FILE, NEW_BINARY);
+
+async function createUpgradeFixture(
+  machine: CoordinatorMachine,
+  answers?: readonly string[],
+  keys = { SSH_AUTH_SOCK: "/run/ssh-agent" },
+) {
+  const serving = await serve();
+  const cli = new Harness({
+    client: serving.client,
+    coordinatorHost: machine.host,
+    ...(answers === undefined ? {} : { answers }),
+    env: { HOME: folder, ...keys },
+  });
+  const names = ["n1", "n2", "n3"];
+  const ids = names.map((name) => serving.backend.model.node(name));
+  for (const id of ids) serving.backend.model.useOldAgent(id, 1);
+  const run = (...words: string[]): Promise<number> => cli.run("upgrade", "--binary", NEW_FILE, ...words);
+  const knows = (name: string, protocol: number): void => {
+    const id = ids[names.indexOf(name)] ?? expect.fail(`there is no ${name}`);
+    const { nodeStatus } = serving.backend.model.state;
+    const status = nodeStatus.get(id) ?? expect.fail(`${name} has no status`);
+    nodeStatus.set(id, { ...status, protocol });
+  };
+  const upgraded = (): readonly string[] => serving.backend.upgraded.map(([id]) => names[ids.indexOf(id)] ?? "?");
+  return { ...serving, cli, run, knows, upgraded, ids };
+}
+
+describe("davit upgrade", () => {
+  test.each([
+    ["davit.service", "0"],
+    ["my-own.service", "10s"],
+  ])(
+    "an upgrade removes the systemd start limit only from the coordinator unit that davit installed (unit: %s, resulting interval: %s)",
+    async (unit, expected) => {
+      const machine = Object.assign(new CoordinatorMachine(), { unit, startLimitInterval: "10s" });
+      const { run, cli } = await createUpgradeFixture(machine, ["y"]);
+      expect(await run("--user", "admin"), cli.stderr).toBe(0);
+      expect(machine.startLimitInterval).toBe(expected);
+    },
+  );
+
+  test("davit upgrade leaves edge nodes to the coordinator, and does not wait for those that are offline", async () => {
+    const { run, upgraded, backend, cli } = await createUpgradeFixture(new CoordinatorMachine());
+    const { model } = backend;
+    model.edgeNode("pi1", "shop");
+    model.presence.set(model.edgeNode("pi2", "lab"), "silent");
+    expect(await run("--yes", "--user", "admin"), cli.stderr).toBe(0);
+    expect(upgraded()).toEqual(["n1", "n2", "n3"]);
+    expect(cli.stdout).toContain("the coordinator and all other nodes run this version");
+    await cli.run("node", "ls");
+    expect(cli.stdout.match(/^pi\d .*upgrade: waiting for the node/gm)).toHaveLength(2);
+  });
+
+  test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one, using the user's SSH login for old agents", async () => {
+    const machine = new CoordinatorMachine();
+    const { run, knows, upgraded, backend, cli } = await createUpgradeFixture(machine, ["y"]);
+    knows("n2", 2);
+    expect(await run("--user", "admin"), cli.stderr).toBe(0);
+    expect(machine.done).toEqual(["upload", "restart"]);
+    expect(machine.running).toBe(hash(NEW_BINARY));
+    expect(machine.previous).toBe(hash("old"));
+    expect(upgraded()).toEqual(["n1", "n2", "n3"]);
+    expect(backend.upgraded.map(([, request]) => request.login?.user)).toEqual(["admin", undefined, "admin"]);
+    expect(cli.stdout).toContain("the coordinator and all nodes run this version");
+  });
+
+  test("davit upgrade resumes after it was killed and skips finished steps", async () => {
+    const machine = new CoordinatorMachine();
+    machine.installed = hash(NEW_BINARY);
+    machine.previous = hash("old");
+    const first = await createUpgradeFixture(machine);
+    expect(await first.run("--yes")).toBe(0);
+    expect(machine.done).toEqual(["restart"]);
+    expect(machine.previous).toBe(hash("old"));
+    const second = await createUpgradeFixture(machine);
+    expect(await second.run("--yes")).toBe(0);
+    expect(machine.done).toEqual(["restart"]);
+  });
+
+  test("when an interrupted upgrade has left the coordinator stopped, running davit upgrade again starts it", async () => {
+    const machine = new CoordinatorMachine();
+    machine.running = "";
+    const { run } = await createUpgradeFixture(machine);
+    expect(await run("--yes")).toBe(0);
+    expect(machine.done).toEqual(["start", "upload", "restart"]);
+  });
+
+  test("davit upgrade stops at the first node that fails and explains how to continue", async () => {
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(new CoordinatorMachine());
+    backend.joinFails = new DavitError("timeout", "upgrade n1: not ready after 60 s", { hint: "see its log" });
+    expect(await run("--yes")).toBe(5);
+    expect(upgraded()).toEqual(["n1"]);
+    expect(cli.stderr).toMatch(/not ready after 60 s[^]*see its log; then run the same command again to continue/);
+  });
+
+  test("davit upgrade skips lost nodes and names them", async () => {
+    const { run, backend, upgraded, cli, ids } = await createUpgradeFixture(new CoordinatorMachine());
+    const [away] = ids;
+    if (away !== undefined) backend.model.lose(away);
+    expect(await run("--yes")).toBe(0);
+    expect(upgraded()).toEqual(["n2", "n3"]);
+    expect(cli.stderr).toContain("not connected: n1. Run the same command again when they are back");
+  });
+
+  const obstacles: readonly (readonly [string, (machine: CoordinatorMachine) => void, string])[] = [
+    ["a coordinator in a terminal", (machine) => (machine.unit = ""), "was started with `davit up --listen off`"],
+    ["a binary of a Debian package", (machine) => (machine.package = "davit"), "belongs to the Debian package davit"],
+    ["a full disk", (machine) => (machine.freeKib = 1_000), "1 MiB free"],
+  ];
+  test.each(obstacles)("davit upgrade detects %s before it changes anything", async (_, prepare, words) => {
+    const machine = new CoordinatorMachine();
+    prepare(machine);
+    const { run, upgraded, cli } = await createUpgradeFixture(machine);
+    expect(await run("--yes")).toBe(1);
+    expect(cli.stderr).toContain(words);
+    expect([...machine.done, ...upgraded()]).toEqual([]);
+  });
+
+  test("davit upgrade fails before it changes anything when an agent must be upgraded over SSH and there is no key", async () => {
+    const machine = new CoordinatorMachine();
+    const { run, knows, cli } = await createUpgradeFixture(machine, undefined, { SSH_AUTH_SOCK: "" });
+    knows("n2", 2);
+    expect(await run("--yes")).toBe(1);
+    expect(cli.stderr).toMatch(/n1: its agent is upgraded over SSH, but there is no key[^]*n3: /);
+    expect(cli.stderr).not.toContain("n2: its agent");
+    expect(machine.done).toEqual([]);
+  });
+
+  test("davit upgrade changes nothing without confirmation or with --dry-run", async () => {
+    const machine = new CoordinatorMachine();
+    expect(await (await createUpgradeFixture(machine)).run()).toBe(2);
+    expect(await (await createUpgradeFixture(machine, ["n"])).run()).toBe(0);
+    expect(await (await createUpgradeFixture(machine)).run("--dry-run")).toBe(0);
+    expect(machine.done).toEqual([]);
+  });
+});
+
+test("davit upgrade does not prompt when everything is up to date", async () => {
+  const machine = new CoordinatorMachine();
+  machine.installed = hash(NEW_BINARY);
+  machine.running = hash(NEW_BINARY);
+  const { run, knows, cli, backend } = await createUpgradeFixture(machine);
+  const { nodeStatus } = backend.model.state;
+  const { version: agentVersion } = await (await cli.context().client())("GET /v1/version");
+  for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, agentVersion, protocol: PROTOCOL_VERSION });
+  expect(await run()).toBe(0);
+  expect(machine.done).toEqual([]);
+  expect(cli.stdout).toContain("the coordinator and all nodes run this version");
+  knows("n2", 1);
+  expect(await run(), "there is nobody to ask").toBe(2);
+});
+
+test("a binary with an older schema or protocol does not replace the installed coordinator", async () => {
+  const machine = new CoordinatorMachine();
+  machine.formats = "schema=9 protocol=2";
+  const facts = await inspectCoordinator(machine.host);
+  const target = { path: "/tmp/davit", sha256: hash("older"), bytes: 1 };
+  const plan = (schema: number, protocol: number) => planCoordinator(facts, target, { schema, protocol });
+  expect([plan(9, 2), plan(10, 3)]).toEqual(["replace", "replace"]);
+  for (const older of [plan(8, 2), plan(9, 1)])
+    expect(older).toMatchObject({
+      message: expect.stringContaining("/tmp/davit is older than the installed davit"),
+    });
+});
+
+test("an upgrade uses SSH for a node with an incompatible agent, and skips other lost nodes", () => {
+  const nodes = [
+    nodeView("n1", { presence: "lost" }),
+    nodeView("n2", { presence: "lost", needsUpgrade: true }),
+    nodeView("n3", { protocol: 2 }),
+  ];
+  expect(planNodes(nodes).map(({ node, method }) => [node.name, method])).toEqual([
+    ["n2", "ssh"],
+    ["n3", "agent"],
+    ["n1", "skip"],
+  ]);
+});
+
+describe("davit upgrade --back", () => {
+  test("`upgrade --back` downgrades the agents first, then the coordinator, and migrates the database to the older schema", async () => {
+    const machine = new CoordinatorMachine();
+    machine.previous = hash("old");
+    machine.installed = hash(NEW_BINARY);
+    machine.running = hash(NEW_BINARY);
+    const { run, knows, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    knows("n1", 2);
+    knows("n3", 2);
+    expect(await run("--back", "--yes"), cli.stderr).toBe(0);
+    expect(upgraded()).toEqual(["n1", "n3"]);
+    expect(backend.upgraded.every(([, { previous }]) => previous === true)).toBe(true);
+    expect(machine.done).toEqual(["back to schema 7"]);
+    expect(machine.running).toBe(hash("old"));
+  });
+
+  test("`upgrade --back` changes nothing if the previous version could not reach an edge node", async () => {
+    const machine = new CoordinatorMachine();
+    machine.previous = hash("old");
+    machine.installed = hash(NEW_BINARY);
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    backend.model.edgeNode("pi1", "shop");
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("does not support edge nodes");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
+  test("`upgrade --back` changes nothing while the ingress trusts a load balancer", async () => {
+    const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    const { cluster } = backend.model.state;
+    const trustedProxies = { addresses: ["10.0.0.2"], proxyProtocol: true };
+    for (const [id, record] of cluster) cluster.set(id, { ...record, trustedProxies });
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("davit ingress trust --none");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
+  test("`upgrade --back` changes nothing while the previous version's `keep` would remove the last backup of lost data", async () => {
+    const machine = Object.assign(new CoordinatorMachine(), { previous: hash("old"), installed: hash(NEW_BINARY) });
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    const { state } = backend.model;
+    const id = asId<"volume">("v1");
+    const volume = { id, name: "data", driver: "local", driverOpts: {}, labels: {}, external: false };
+    const setBackup = (backup: BackupSpec) => state.volume.set(id, { ...volume, createdAtMs: 0, index: 1, backup });
+    setBackup({ repository: "/mnt", keep: { last: 1 } });
+    state.volumeBackup.set(id, { id, lastBackupBeforeDataLoss: { snapshot: "1a", bytes: 5 } });
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("volume data: its backups may have data that it lacks");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+    setBackup({ repository: "/mnt" });
+    expect(await run("--back", "--yes"), cli.stderr).toBe(0);
+  });
+
+  test("`upgrade --back` refuses a previous binary that does not run, before it changes an agent", async () => {
+    const machine = new CoordinatorMachine();
+    machine.previous = hash("half of the old one");
+    machine.isPreviousBroken = true;
+    const { run, knows, upgraded, cli } = await createUpgradeFixture(machine);
+    knows("n1", 2);
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("/usr/local/bin/davit.previous does not run");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
+  test("`upgrade --back` fails when there is no previous version, and does nothing if the CLI's own version is not the installed one", async () => {
+    const machine = new CoordinatorMachine();
+    const other = await createUpgradeFixture(machine);
+    expect(await other.run("--back", "--yes")).toBe(0);
+    expect(other.cli.stdout).toContain("nothing to do");
+    machine.installed = hash(NEW_BINARY);
+    const { run, cli } = await createUpgradeFixture(machine);
+    expect(await run("--back", "--yes")).toBe(3);
+    expect(cli.stderr).toContain("cannot return to the previous version");
+    expect(machine.done).toEqual([]);
+  });
+});

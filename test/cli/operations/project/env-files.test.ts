@@ -1,0 +1,103 @@
+// Tests that a stack does not silently get the values of other env files, and that -p selects it in all daily commands.
+
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { findRunSource } from "#cli/commands/services/run-source.ts";
+import { localProject } from "../../local-project.ts";
+
+const FILES = { ".env": "DB=production", ".env.staging": "DB=staging\nCOMPOSE_PROJECT_NAME=staging" };
+const OTHER_FILES = "staging was deployed with .env.staging, but this command reads .env\n";
+
+async function twoStacks(keys = "environment: {DB: $DB}") {
+  const project = await localProject(`web: {image: web:v1, ${keys}}`, FILES);
+  for (const line of ["deploy -d", "deploy -d --env-file .env.staging"])
+    expect(await project.davit(line)).toMatchObject({ code: 0 });
+  return project;
+}
+
+test.each(["deploy -d -p staging", "run -p staging web true"])(
+  "`davit %s` asks before it uses other env files",
+  async (line) => {
+    const { davit, container } = await twoStacks();
+    const { code, said, asked } = await davit(line, { answers: ["n"] });
+    expect([code, asked.length]).toEqual([1, 1]);
+    expect(said).toContain(`${OTHER_FILES}hint: to keep those values, use --env-file .env.staging`);
+    expect((await container("staging_web")).env).toEqual({ DB: "staging" });
+  },
+);
+
+test("with --yes, other env files cause a warning and no question", async () => {
+  const { davit } = await twoStacks();
+  expect(await davit("deploy -d -p staging --yes", { answers: ["n"] })).toMatchObject({ code: 0, asked: [] });
+});
+
+test("without a terminal, other env files cause a warning, until the whole stack is deployed with them", async () => {
+  const { davit, harness } = await twoStacks();
+  const cli = harness();
+  expect(
+    await findRunSource(cli.context(), { projectName: "staging", build: false, deployed: false }, "web"),
+  ).toBeDefined();
+  expect(cli.stderr).toContain(OTHER_FILES);
+  for (const rest of ["--dry-run", "-d web", "-d"])
+    expect(await davit(`deploy -p staging ${rest}`)).toMatchObject({
+      code: 0,
+      said: expect.stringContaining(OTHER_FILES),
+    });
+  expect((await davit("deploy -d -p staging")).said).not.toContain("warning");
+});
+
+test("an env file is the same from a folder below the project", async () => {
+  const { davit, cwd } = await twoStacks();
+  expect((await davit("deploy --env-file ../.env.staging", { cwd: join(cwd, ".docker") })).said).not.toContain(
+    "warning",
+  );
+});
+
+test.each([
+  "environment: {DB: $DB}",
+  "environment: ['URL=postgres://${DB}/shop']",
+  "environment: ['URL=${DB:-}']",
+  "environment: [DB]",
+  "command: serve $DB",
+  "env_file: [{path: .env, required: false}]",
+])("a missing env file cannot empty the value of `%s`, unless the shell sets it", async (keys) => {
+  const { davit, cwd, container } = await twoStacks(keys);
+  const before = await container();
+  rmSync(join(cwd, ".env"));
+  expect(await davit("deploy -d")).toMatchObject({ code: 4, said: expect.stringContaining("would empty DB") });
+  expect(await container()).toEqual(before);
+  expect((await davit("deploy -d", { env: { DB: "" } })).code).toBe(0);
+});
+
+test("a missing env file is only a warning if its variables have defaults", async () => {
+  const { davit, cwd } = await twoStacks("environment: {DB: '${DB:-local}', NEVER_SET: $NEVER_SET}");
+  rmSync(join(cwd, ".env"));
+  expect(await davit("deploy -d")).toMatchObject({ code: 0, said: expect.stringContaining("reads no env file") });
+});
+
+test("a value in the shell does not stand in for a service's optional env_file", async () => {
+  const { davit, cwd } = await twoStacks("env_file: [{path: .env, required: false}]");
+  rmSync(join(cwd, ".env"));
+  expect((await davit("deploy -d", { env: { DB: "production" } })).code).toBe(4);
+});
+
+test("COMPOSE_ENV_FILES selects the env files unless a flag does, and they must exist only in a project", async () => {
+  const { davit } = await twoStacks();
+  const env = { COMPOSE_ENV_FILES: ".env,.env.staging" };
+  expect((await davit("deploy --dry-run", { env })).said).toContain("staging: nothing to change");
+  expect((await davit("ps web", { env })).said).toContain("staging_web");
+  expect((await davit("ps --env-file .env web", { env })).said).toContain("shop_web");
+  expect((await davit("ps shop_web", { env, cwd: "/" })).code).toBe(0);
+  expect((await davit("ps web", { env: { COMPOSE_ENV_FILES: ".env.stagign" } })).said).toContain(
+    "cannot read .env.stagign",
+  );
+});
+
+test("-p names the stack in scale, but is not taken for a stack if it has a port", async () => {
+  const { davit } = await twoStacks();
+  for (const line of ["scale -d -p staging web=2", "-p staging scale -d web=2"])
+    expect((await davit(line)).said).toContain("staging_web is scaled");
+  expect((await davit("run -p 8080:80 web")).said).toContain("davit port-forward");
+  expect((await davit("logs --name staging")).said).toContain("use -p");
+});

@@ -1,5 +1,0 @@
-// Runs 50 updates, 10 versions that crash and 10 moves under load.
-
-import { testRounds } from "../updates/rounds.ts";
-
-testRounds(10, 5);

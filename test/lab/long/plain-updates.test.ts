@@ -1,5 +1,0 @@
-// Runs one update, one version that crashes and one move under load.
-
-import { testRounds } from "../updates/rounds.ts";
-
-testRounds(1, 1);
