@@ -152,5 +152,5 @@ if (process.argv[2] === "lab") checkLabCanRun();
 await locked(() => {
   setUpPackages();
   if (process.argv[2] !== undefined) setUpTools();
-  if (process.argv[2] === "lab") run(join(ROOT, "test", "lab", "lab"), ["prepare", "quiet"]);
+  if (process.argv[2] === "lab") run(join(ROOT, "test/lab/harness/hosts/lab"), ["prepare", "quiet"]);
 });

@@ -5,7 +5,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { selectSteps } from "../scripts/test/parts.ts";
+import { PARTS, selectSteps } from "../scripts/test/parts.ts";
 import { Progress } from "../scripts/test/progress.ts";
 import { countTests, leftOut, summarise } from "../scripts/test/results.ts";
 import { ROOT } from "./tidy/sources.ts";
@@ -22,6 +22,12 @@ test("the release tests run every test file exactly once, and no part is empty",
   const steps = selectSteps("release", [], FILES);
   expect(steps.flatMap(({ files }) => files).sort()).toEqual(FILES);
   expect(steps.filter(({ part, files }) => part.kind === "vitest" && files.length === 0)).toEqual([]);
+});
+
+test("every name in the patterns of the parts matches a test file, so a renamed file cannot leave its part", () => {
+  const patterns = PARTS.flatMap((part) => (part.kind === "vitest" ? part.patterns : []));
+  const names = patterns.flatMap((pattern) => Bun.$.braces(pattern));
+  expect(names.filter((name) => !FILES.some((file) => new Bun.Glob(name).match(file)))).toEqual([]);
 });
 
 test("the tools and the unit tests together include all of the check", () => {

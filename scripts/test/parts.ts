@@ -64,33 +64,70 @@ export const PARTS: readonly Part[] = [
     "test/sim/pair/*",
     "test/compose/hostile.*",
     "test/{compose,kubernetes}/properties.*",
-    "test/function/**",
-    "test/packages/install-packages.*",
+    "test/{function,function-build}/**",
+    "test/packages/install-{packages,script}.*",
   ),
   {
     ...unit(
       "root-unit",
-      "test/agent/volumes/{archives,moment,transfer}.*",
-      "test/coordinator/volumes/restic-*",
+      "test/agent/volumes/*/{archives,moment,transfer}.*",
+      "test/coordinator/volumes/clients/restic-*",
       "test/store/durability.*",
     ),
     needs: "root",
   },
   { ...unit("browser", "test/browser/*"), config: "test/config/browser.ts", needs: "root", hasOwnNetwork: true },
-  simulation("seeds", "test/sim/long/*"),
-  simulation("more-seeds", "test/sim/extended/*"),
+  simulation("seeds", "test/sim/seeds/*"),
+  simulation("more-seeds", "test/sim/seeds/more-seeds.*"),
   lab("lab", "lab", "test/lab/**"),
-  lab("stories", "lab", "test/lab/{compose,functions,secrets,services}.*"),
-  lab("long", "long-lab", "test/lab/long/*"),
-  lab("takeover-upgrade", "long-lab", "test/lab/long/{standby,upgrade}.*"),
-  lab("plain-updates", "long-lab", "test/lab/long/plain-updates.*"),
-  lab("database-backups", "long-lab", "test/lab/long/database-backups.*"),
-  lab("extended", "long-lab", "test/lab/extended/*"),
+  lab(
+    "stories",
+    "lab",
+    "test/lab/access/secrets.*",
+    "test/lab/functions/functions.*",
+    "test/lab/services/{compose,services}.*",
+  ),
+  // These lose hosts, take minutes or measure time.
+  lab(
+    "long",
+    "long-lab",
+    "test/lab/access/confined-with-admin.*",
+    "test/lab/backups/{volume-backup,volume-lost-backups,volume-moments,volume-pending-restore,volume-trials}.*",
+    "test/lab/cluster/coordinator-restore.*",
+    "test/lab/functions/{function-restore,function-updates}.*",
+    "test/lab/images/intended-release.*",
+    "test/lab/network/{balancer,crashing-request,haproxy,network-ingress,port-80-taken,proxy-rules}.*",
+    "test/lab/nodes/{edge,edge-outage,faults,init,init-keys,init-logins,new-docker,rate-limit,reboot,replace-host}.*",
+    "test/lab/nodes/{ssh-changes,ssh-join}.*",
+    "test/lab/rollouts/{bad-versions,network-updates,rollouts,update-failures}.*",
+    "test/lab/services/{first-deployment,one-writer,service-recovery}.*",
+    "test/lab/upgrade/upgrade-older.*",
+    "test/lab/volumes/{configuration,data-guards,local-data,node-data,replica-volumes,volume-copies}.*",
+    "test/lab/volumes/{volume-earlier-data,volume-hold,volumes}.*",
+  ),
+  lab("takeover-upgrade", "long-lab", "test/lab/standby/takeover.*", "test/lab/upgrade/upgrade.*"),
+  lab("plain-updates", "long-lab", "test/lab/rollouts/plain-updates.*"),
+  lab("database-backups", "long-lab", "test/lab/backups/database-backups.*"),
+  // Details, and many repetitions.
+  lab(
+    "extended",
+    "long-lab",
+    "test/lab/backups/{many-backups,sftp-backups}.*",
+    "test/lab/cluster/packages.*",
+    "test/lab/monitoring/usage.*",
+    "test/lab/network/{network-kernel,network-mesh,network-peers,network-sites,network-sleep,pebble}.*",
+    "test/lab/nodes/{edge-ipv6,site-outage,small-host,ssh-links}.*",
+    "test/lab/rollouts/{many-updates,network-pools}.*",
+    "test/lab/services/{placement,scheduling,task-life}.*",
+    "test/lab/standby/standby-space.*",
+    "test/lab/upgrade/{host-ties-upgrade,hostname-upgrade,upgrade-backups,upgrade-mounts}.*",
+    "test/lab/volumes/host-ties.*",
+  ),
   lab("tutorial", "tutorial", "test/lab/tutorial/*"),
   lab("rented", "tutorial", "test/lab/tutorial/rented.*"),
   lab("bad-days", "tutorial", "test/lab/tutorial/bad-days.*"),
   program("demo", "bun scripts/demo.ts --once", { needs: "lab" }),
-  lab("standby", "standby", "test/lab/standby/*"),
+  lab("standby", "standby", "test/lab/standby/{failures,kills,packages,two-machines,upgrade}.*"),
   lab("address", "address", "test/lab/address/*"),
   lab("swarm", "swarm", "test/lab/swarm/*"),
   lab("apps", "apps", "test/lab/apps/*"),
@@ -121,6 +158,14 @@ function partOf(file: string): Part | undefined {
   return PARTS.findLast(
     (part) => part.kind === "vitest" && part.patterns.some((pattern) => new Bun.Glob(pattern).match(file)),
   );
+}
+
+/** Returns the test files that run with a configuration in test/config. A folder can have files of several. */
+export function filesOfConfig(name: string): string[] {
+  return [...new Bun.Glob("test/**/*.test.ts").scanSync()].filter((file) => {
+    const part = partOf(file);
+    return part?.kind === "vitest" && part.config === `test/config/${name}.ts`;
+  });
 }
 
 /** Each given word is `tools`, a part, or a piece of the path of test files. Without words, all of the command runs. */

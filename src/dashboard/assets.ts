@@ -7,8 +7,14 @@ import { basename, join } from "node:path";
 export type Assets = Readonly<Record<string, { readonly type: string; readonly gzip: string }>>;
 
 const PAGE_DIR = join(import.meta.dirname, "page");
-const BUNDLED_FILES = ["main.tsx", "terminal-frame.ts", "style.css", "graphs.css", "terminal.css"];
-const COPIED_FILES = ["index.html", "terminal.html", "icon.svg"];
+const BUNDLED_FILES = [
+  "main.tsx",
+  "terminal/terminal-frame.ts",
+  "style.css",
+  "components/graphs.css",
+  "terminal/terminal.css",
+];
+const COPIED_FILES = ["index.html", "terminal/terminal.html", "icon.svg"];
 
 export async function loadAssets(): Promise<Assets> {
   return (await bundlePage()).assets;
@@ -18,6 +24,8 @@ export async function loadAssets(): Promise<Assets> {
 export async function bundlePage(): Promise<{ readonly assets: Assets; readonly inputs: readonly string[] }> {
   const { outputs, metafile } = await Bun.build({
     entrypoints: BUNDLED_FILES.map((name) => join(PAGE_DIR, name)),
+    // All files are served from one folder.
+    naming: { entry: "[name].[ext]" },
     target: "browser",
     minify: true,
     splitting: true,
@@ -27,7 +35,7 @@ export async function bundlePage(): Promise<{ readonly assets: Assets; readonly 
   });
   const entries = await Promise.all([
     ...outputs.map((output) => toAssetEntry(basename(output.path), output)),
-    ...COPIED_FILES.map((name) => toAssetEntry(name, Bun.file(join(PAGE_DIR, name)))),
+    ...COPIED_FILES.map((name) => toAssetEntry(basename(name), Bun.file(join(PAGE_DIR, name)))),
   ]);
   return { assets: Object.fromEntries(entries), inputs: Object.keys(metafile?.inputs ?? {}) };
 }

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { filesOfConfig } from "../../scripts/test/parts.ts";
 import { textFiles } from "../../vitest.config.ts";
 
 /** Files that share hosts come one after the other, at the end: a file with hosts of its own between them would cost them new ones. */
@@ -24,7 +25,7 @@ export default defineConfig({
     maxWorkers: 3,
     maxConcurrency: 8,
     sequence: { sequencer: SharedLast },
-    include: ["test/lab/*.test.ts"],
+    include: filesOfConfig("lab"),
     globalSetup: ["test/lab/harness/global-setup.ts"],
     setupFiles: ["test/properties.ts"],
     // The summary of a run shows only the message of a failed assertion, so the values must be in it.

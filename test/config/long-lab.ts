@@ -1,10 +1,11 @@
 // What takes long on real hosts: crashes, reboots, updates under load, upgrades, and the kernel's part of the network.
 
 import { defineConfig, type TestProjectInlineConfiguration } from "vitest/config";
+import { filesOfConfig } from "../../scripts/test/parts.ts";
 import lab from "./lab.ts";
 
 /** These files mostly wait. The others put the hosts under load or measure a failover, so each needs a core. */
-const WAITING_FILES = [
+const WAITING = [
   "confined-with-admin",
   "coordinator-restore",
   "edge-ipv6",
@@ -22,7 +23,9 @@ const WAITING_FILES = [
   "site-outage",
   "ssh-{changes,join}",
   "volume*",
-].map((name) => `test/lab/{long,extended}/${name}.test.ts`);
+].map((name) => new Bun.Glob(`**/${name}.test.ts`));
+const FILES = filesOfConfig("long-lab");
+const WAITING_FILES = FILES.filter((file) => WAITING.some((pattern) => pattern.match(file)));
 const LAB_COUNT = 3;
 
 function project(test: TestProjectInlineConfiguration["test"]): TestProjectInlineConfiguration {
@@ -38,7 +41,7 @@ export default defineConfig({
       project({ name: "waiting", include: WAITING_FILES, maxWorkers: LAB_COUNT, sequence: { groupOrder: 1 } }),
       project({
         name: "busy",
-        include: ["test/lab/{long,extended}/*.test.ts"],
+        include: FILES,
         exclude: WAITING_FILES,
         maxWorkers: 2,
         sequence: { groupOrder: 2 },

@@ -8,7 +8,7 @@ export default defineConfig({
   ...usual,
   test: {
     ...usual.test,
-    include: ["test/sim/{long,extended}/**/*.test.ts"],
+    include: ["test/sim/seeds/*.test.ts"],
     exclude: [],
     testTimeout: 0,
     teardownTimeout: 600_000,

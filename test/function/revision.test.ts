@@ -6,7 +6,7 @@ import { runtimeVersion } from "#core/model/functions/function.ts";
 import { sources } from "#test/tidy/sources.ts";
 
 /** The runtime's folder, and the rules that it shares with the command line. */
-const RUNTIME_CODE = /^workers\/agent\/function\/|^src\/core\/model\/(function|function-files|site-rules)\.ts$/;
+const RUNTIME_CODE = /^workers\/function\/|^src\/core\/model\/functions\//;
 /** The digest of a released revision never changes. */
 const DIGESTS: Readonly<Record<string, string>> = { "Bun 1, revision 3": "12ead403ad26c0b0" };
 

@@ -8,10 +8,11 @@ const MAX_HEADER_LINES = 8;
 const IMPURE =
   /\b(Date\.now|Math\.random|performance\.now|process\.|Bun\.|setTimeout|setInterval|setImmediate|queueMicrotask|fetch\(|crypto\.|console\.)|new Date\(\)/;
 /** Code that runs in the simulator. It may wait only through ports. */
-const SIMULATED = /^(src\/core\/|src\/coordinator\/|workers\/agent\/(plan|session|tasks)\/)/;
+const SIMULATED =
+  /^(src\/core\/|src\/coordinator\/|workers\/agent\/(plan|session|tasks)\/|workers\/agent\/images\/image-pruner)/;
 /** Adapters and composition roots inside those folders, which are exempt. */
 const NOT_SIMULATED =
-  /^(src\/coordinator\/(main|options|agent-client\/client|nodes\/agent-binary|keys\/secret-key)|workers\/agent\/tasks\/probes)\.ts$/;
+  /^(src\/coordinator\/(main|base\/options|agent-client\/client|nodes\/agent-binary|keys\/secret-key)|workers\/agent\/tasks\/probes)\.ts$/;
 const UNSIMULATED =
   /\b(Date\.now|Math\.random|performance\.now|setTimeout|setInterval|setImmediate|crypto\.subtle|randomBytes|randomUUID)\b|new Date\(\)/;
 
@@ -71,13 +72,14 @@ const RETIRED_DATA_WORDS =
 const READ_BY_USERS = /^(src\/|workers\/|README\.md$|docs\/(?!internals|simulation|testing)[\w-]+\.md$)/;
 /** The only source files that name the released JSON field `wayOut`. */
 const WRITES_RELEASED_JSON =
-  /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/node-views|cli\/node\/check-pair)\.ts$/;
+  /^src\/(contract\/(base\/problem|nodes\/nodes)|core\/base\/errors|client\/response-errors|api\/views\/nodes\/node-views|cli\/operations\/nodes\/check-pair)\.ts$/;
 
 /** Syntax that only a shell script has. */
 const SHELL_SYNTAX =
   /^\s*(set -[eu]|export [A-Z_]+=|(fi|done|esac)$)|; (then|do)\b|[12]?> ?\/dev\/null|>&2|\|\| (exit|true)\b|"\$[1-9@]"|\$\([a-z]+ /m;
 /** Volume and restic code, whose scripts have not been moved to files. */
-const HAS_INLINE_SHELL = /^src\/(ssh\/volumes\/|coordinator\/volumes\/(restic-client|legacy))|\/legacy[^/]*\//;
+const HAS_INLINE_SHELL =
+  /^src\/(ssh\/host-data\/host-volumes|coordinator\/volumes\/(clients\/restic-client|legacy))|\/legacy[^/]*\//;
 
 /** Returns the first line of a multi-line string that contains shell. Commands in systemd units do not count. */
 function findInlineShell(text: string): string | undefined {
@@ -149,7 +151,7 @@ export const RULES: readonly Rule[] = [
   never(
     "uses typed fields instead of the wording of a reason",
     /\b(reason|message|remedy|hint)\??\.(includes|startsWith|endsWith|match)\(["`/]|\/\.(test|exec)\([\w.?]*\.(reason|message)\b/,
-    (path) => /^src\/(api|cli|dashboard|core\/(problems|plan))\//.test(path),
+    (path) => /^src\/(api|cli|function-build|dashboard|core\/(problems|plan))\//.test(path),
   ),
   never("syncs files itself, because Bun ignores a failed `flush`", /\bflush: true\b/, (path) =>
     /^(src|workers)\//.test(path),

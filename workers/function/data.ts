@@ -1,6 +1,6 @@
 // Keeps the SQLite files in a function's data folder consistent in backups. A backup copies file after file, so before
 // it starts, a second process writes a snapshot of each database into the folder. A restore replaces the databases
-// with these snapshots (volumes/backup/sqlite-copies.ts). The runtime never does, so a start never loses a write.
+// with these snapshots (volumes/moment/sqlite-copies.ts). The runtime never does, so a start never loses a write.
 
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -52,7 +52,7 @@ export class WatchdogSharedState {
   /** Creates the shared memory and starts the watchdog thread, which has its own entry point in the binary. */
   static startWatchdog(limits: WatchdogLimits): WatchdogSharedState {
     const memory = new SharedArrayBuffer((IS_ASLEEP_CELL + 1) * Int32Array.BYTES_PER_ELEMENT);
-    const path = import.meta.url.includes("/$bunfs/") ? "./workers/agent/function/watchdog.js" : "./watchdog.ts";
+    const path = import.meta.url.includes("/$bunfs/") ? "./workers/function/watchdog.js" : "./watchdog.ts";
     const watchdog = new Worker(new URL(path, import.meta.url), { smol: true });
     watchdog.addEventListener("error", ({ message }) => console.error(`davit: the watchdog failed: ${message}`));
     watchdog.postMessage({ ...limits, memory } satisfies WatchdogInput, []);

@@ -15,7 +15,7 @@ export const MIN_HEALTH_DURATION_MS = 100;
 /**
  * The kinds of health checks and their fields. `since` is the first PROTOCOL_VERSION in which agents support the kind.
  * A kind with a port is probed over the network. Each kind also needs a parser (compose/x-davit/health.ts), an
- * implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping (kubernetes/probes.ts).
+ * implementation (workers/agent/tasks/probes.ts) and a Kubernetes mapping (kubernetes/pod/probes.ts).
  */
 export const PROBES = {
   /** The image's own HEALTHCHECK if it has one, and no check otherwise. */

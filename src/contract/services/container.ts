@@ -56,7 +56,7 @@ const folderMountSchema = z.strictObject({
   target: text,
   /**
    * Ids of the `ConfigFile` records that hold the folder's contents. Their data is concatenated in this order (see
-   * core/model/folder-contents.ts).
+   * folder-contents.ts).
    */
   parts: texts,
   /** For a large folder: the reference of the stored image that holds its contents. `parts` is then empty. */

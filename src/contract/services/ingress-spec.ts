@@ -1,6 +1,6 @@
 // Defines the schema of an ingress route: a host and path that lead to a container port of a service, and the proxy's
 // options for the route. Routes are not part of the task template, so changing a route replaces no task. An absent
-// option means the default. core/model/ingress.ts validates the values.
+// option means the default. core/model/network/ingress.ts validates the values.
 
 import { z } from "@hono/zod-openapi";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "../base/fields.ts";

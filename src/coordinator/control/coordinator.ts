@@ -1,5 +1,5 @@
-// Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. This
-// module makes no decisions itself. Nodes can accept or refuse a coordinator, and their answers are called votes.
+// Wires together the commit queue, the controllers and the node sessions. This module makes no decisions itself. Nodes
+// can accept or refuse a coordinator, and their answers are called votes.
 
 import type { CoordinatorPause } from "#core/lease/acceptance.ts";
 import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "#core/facts/nodes/nodes.ts";

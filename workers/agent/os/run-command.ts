@@ -1,5 +1,5 @@
-// Runs host programs (ip, wg, nft, systemctl) for the network controllers. Commands are argument lists, run without a
-// shell and with a timeout. Errors include the program's output.
+// Runs host programs (ip, wg, nft, systemctl). Commands are argument lists, run without a shell and with a timeout.
+// Errors include the program's output.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";

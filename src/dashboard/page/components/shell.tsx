@@ -1,5 +1,5 @@
 // Opens a shell in a task's container. The terminal runs in its own iframe, where the inline styles that xterm.js needs
-// are allowed (see ../handler.ts).
+// are allowed (see src/dashboard/handler.ts).
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";

@@ -1,4 +1,5 @@
-// Implements the browser's side of the login and of the WebSocket to the dashboard's server (see ../protocol.ts).
+// Implements the browser's side of the login and of the WebSocket to the dashboard's server (see
+// src/dashboard/protocol.ts).
 
 import type { ResponseOf, RouteInput } from "#contract/api.ts";
 import type { RequestRoute, Call, CallControl, Failure, StreamRoute, ServerMessage } from "../../protocol.ts";

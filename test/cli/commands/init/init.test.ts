@@ -1,4 +1,4 @@
-// Tests the decisions of `davit init`: the plan, its checks, and the context. test/lab/long runs the command on hosts.
+// Tests the decisions of `davit init`: the plan, its checks, and the context. test/lab/nodes runs the command on hosts.
 
 import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

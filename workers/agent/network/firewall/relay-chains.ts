@@ -1,4 +1,4 @@
-// Plans the nftables chains for the connections of the IPv6 relay (see ipv6/relay-plan.ts). The chains of published
+// Plans the nftables chains for the connections of the IPv6 relay (see ipv6-relay-plan.ts). The chains of published
 // ports choose a task for them. These chains add what a connection from outside gets on its way in, so that the task's
 // node cannot tell the difference. Pure.
 

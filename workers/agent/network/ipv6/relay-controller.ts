@@ -1,6 +1,6 @@
 // Lets published ports answer on the host's IPv6 addresses, by opening and closing the sockets of the relay (see
-// relay-plan.ts). A host without a reachable IPv6 address gets no sockets. A port that cannot be opened is reported, and
-// blocks nothing else.
+// ipv6-relay-plan.ts). A host without a reachable IPv6 address gets no sockets. A port that cannot be opened is
+// reported, and blocks nothing else.
 
 import { reasonOf } from "#core/base/errors.ts";
 import type { Clock } from "#ports/clock.ts";
