@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
-import { hashBytes, readDiskFile } from "#compose/local/read-file.ts";
+import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
 import { loadStack } from "#compose/load.ts";
 

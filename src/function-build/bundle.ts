@@ -14,7 +14,7 @@ import {
   MAX_BUNDLE_BYTES,
   RUNTIME_GLOBAL,
 } from "#core/model/functions/function.ts";
-import { readDiskFile } from "#compose/local/read-file.ts";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { buildWithImports, type ImportOptions, VIRTUAL_NAMESPACE } from "./imports.ts";
 import { isInPackage, withLenientImports } from "./packages-rules.ts";
 import { makePortable, type SourceMap } from "./portable.ts";

@@ -1,6 +1,6 @@
 // Converts the settings for autoscaling to a HorizontalPodAutoscaler. Pure.
 
-import { clampToBounds } from "#core/facts/services/scale.ts";
+import { clampToBounds } from "#core/model/scale.ts";
 import type { ServiceContext } from "./base/context.ts";
 import type { Manifest } from "./base/manifest.ts";
 import { cpuQuantity } from "./base/quantities.ts";

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { array, assert as check, constantFrom, integer, property, string as anyString, tuple } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { readDiskFile } from "#compose/local/read-file.ts";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { type Options, load, problems } from "./harness.ts";
 
 const DEFAULT_RUNS = 5_000;

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashBytes } from "#compose/local/read-file.ts";
+import { hashBytes } from "#compose-disk/read-file.ts";
 import { deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { secretUses } from "#core/model/access/secret.ts";
 import type { StackSpec } from "#core/model/services/service-spec.ts";

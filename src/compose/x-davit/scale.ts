@@ -2,7 +2,7 @@
 // number of replicas follows its load.
 
 import { optionalField } from "#core/base/optional-field.ts";
-import { clampToBounds, MIN_IDLE_MS } from "#core/facts/services/scale.ts";
+import { clampToBounds, MIN_IDLE_MS } from "#core/model/scale.ts";
 import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "#core/model/services/service-spec.ts";
 import { type KeyTable, keyRow } from "../values/key-row.ts";
 import type { ComposeReader } from "../values/reader.ts";

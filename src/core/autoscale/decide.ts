@@ -3,7 +3,7 @@
 // a history, the service is assumed to need its current number of replicas (`count`), so no service shrinks right after
 // the coordinator starts. Pure.
 
-import { clampToBounds } from "../facts/services/scale.ts";
+import { clampToBounds } from "../model/scale.ts";
 import type { AutoscaleSpec } from "../model/services/service-spec.ts";
 import { type Demand, demandOf, isFullyMeasured, isSurge, LONG_WINDOW_MS, samplesIn } from "./demand.ts";
 import type { LoadSample } from "./load.ts";

@@ -4,7 +4,7 @@ import { isInProgress, phaseOf } from "../facts/services/rollouts.ts";
 import { hasFailed, hasTerminated, isHealthy, isOnLostNode } from "../facts/services/tasks.ts";
 import { asId } from "../base/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
-import { cpuLimitOf } from "../facts/services/scale.ts";
+import { cpuLimitOf } from "../model/scale.ts";
 import type { AutoscaleSpec } from "../model/services/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";

@@ -10,7 +10,7 @@ import { type LockedVolume, lockedVolumes } from "../facts/volumes/volume-transf
 import type { ServiceId } from "../base/ids.ts";
 import type { VolumeDeletion } from "../model/nodes/host-leftovers.ts";
 import type { Task } from "../model/records.ts";
-import { desiredReplicas } from "../facts/services/scale.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import type { PlacementSpec } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";

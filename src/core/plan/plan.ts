@@ -9,7 +9,7 @@ import { asId, type IdSource, type NodeId, type ServiceId } from "../base/ids.ts
 import type { NextRunTime } from "../model/services/job.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/services/rollout.ts";
-import { desiredReplicas, isRunSkipped } from "../facts/services/scale.ts";
+import { desiredReplicas, isRunSkipped } from "../model/scale.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { ClusterView, type UpToDateUntil } from "./view/cluster-view.ts";

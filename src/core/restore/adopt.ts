@@ -11,7 +11,7 @@ import { volumeNames } from "../facts/volumes/per-replica-volumes.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/services/tasks.ts";
 import type { Change, Service, Task, TaskStatus } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/network/routes.ts";
-import { withoutIdleReplicas } from "../facts/services/scale.ts";
+import { withoutIdleReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/services/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { deleteTaskRecords } from "../plan/tasks/step.ts";

@@ -7,7 +7,7 @@ import { isPausedByFailure } from "../facts/services/rollouts.ts";
 import { hasFailed, hasReleasedResources, hasTerminated } from "../facts/services/tasks.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { IngressRoutes } from "../model/network/routes.ts";
-import { desiredReplicas } from "../facts/services/scale.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import type { State } from "../model/world.ts";
 
 /** `tasks` are all tasks of the service. */

@@ -4,7 +4,7 @@ import type { UsageMetrics, UsageView } from "#contract/monitoring/usage.ts";
 import { taskName } from "../facts/services/tasks.ts";
 import { byName } from "../base/compare.ts";
 import type { Node } from "../model/records.ts";
-import { desiredReplicas } from "../facts/services/scale.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import type { Counters, UsageReading } from "../model/nodes/usage-counters.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { metricsBetween, sumMetrics } from "./metrics.ts";

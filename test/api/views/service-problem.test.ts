@@ -5,7 +5,7 @@ import { progressView } from "#api/views/services/progress.ts";
 import { serviceViews } from "#api/views/services/service-views.ts";
 import type { ServiceView } from "#contract/services/services.ts";
 import { asId } from "#core/base/ids.ts";
-import { withoutIdleReplicas } from "#core/facts/services/scale.ts";
+import { withoutIdleReplicas } from "#core/model/scale.ts";
 import { advanceTask } from "#test/fakes/model-agents.ts";
 import { serviceOf, stackOf } from "#test/fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, WorldModel } from "#test/fakes/world-model.ts";

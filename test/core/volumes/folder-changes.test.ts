@@ -1,7 +1,7 @@
 // Tests when a deployment may replace a volume's files with those of a local folder.
 
 import { expect, test } from "vitest";
-import { hashBytes } from "#compose/local/read-file.ts";
+import { hashBytes } from "#compose-disk/read-file.ts";
 import { compareFolder, digestOfFiles, DIRECTORY, fileContent } from "#core/volumes/folder-changes.ts";
 
 /** The text "/" stands for a directory. */

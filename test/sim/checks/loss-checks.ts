@@ -2,7 +2,7 @@
 // replacement, placed or waiting.
 
 import type { Node, Service, Task } from "#core/model/records.ts";
-import { desiredReplicas } from "#core/facts/services/scale.ts";
+import { desiredReplicas } from "#core/model/scale.ts";
 import { versionKey, type World } from "#core/model/world.ts";
 import type { DeadlineRule } from "./deadline-check.ts";
 import { isDownWithEngine } from "./node-gone.ts";

@@ -7,7 +7,7 @@ import { CLEAN_EXIT_MESSAGE } from "#core/facts/services/restarts.ts";
 import { formatRoundedDuration, progressDeadlineMs } from "#core/facts/services/rollouts.ts";
 import { hasCompletedUnexpectedly, hasTerminated, isOnLostNode, taskName } from "#core/facts/services/tasks.ts";
 import type { Service, Task } from "#core/model/records.ts";
-import { isRunSkipped } from "#core/facts/services/scale.ts";
+import { isRunSkipped } from "#core/model/scale.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { World } from "#core/model/world.ts";
 import type { ClusterUsage } from "#core/place/cluster-usage.ts";

@@ -28,7 +28,7 @@ import {
 import { certificateName } from "#core/model/network/ingress.ts";
 import type { Service, Task, TaskStatus } from "#core/model/records.ts";
 import type { Rollout } from "#core/model/services/rollout.ts";
-import { isRunSkipped } from "#core/facts/services/scale.ts";
+import { isRunSkipped } from "#core/model/scale.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { describeUnhealthy } from "#core/plan/rollout/rollout.ts";

@@ -26,7 +26,7 @@ import { optionalField } from "#core/base/optional-field.ts";
 import { publishedPortsOf } from "#core/model/network/published-port.ts";
 import type { Service, ServiceVersion, Task } from "#core/model/records.ts";
 import type { Rollout } from "#core/model/services/rollout.ts";
-import { desiredReplicas, isRunSkipped } from "#core/facts/services/scale.ts";
+import { desiredReplicas, isRunSkipped } from "#core/model/scale.ts";
 import { isJobMode } from "#core/model/services/service-spec.ts";
 import type { State, World } from "#core/model/world.ts";
 import { ClusterUsage } from "#core/place/cluster-usage.ts";

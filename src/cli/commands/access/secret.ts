@@ -4,7 +4,7 @@
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "#core/base/errors.ts";
-import { readDiskFile } from "#compose/local/read-file.ts";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import {
   ALWAYS_JSON_FLAG,
   type CliContext,

@@ -6,7 +6,7 @@ import { dirname, join, relative } from "node:path";
 import { locationKey } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { functionStackName } from "#core/model/functions/function.ts";
-import { hashBytes, readDiskFile } from "#compose/local/read-file.ts";
+import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import {
   type ComposeResult,
   formatProblemCount,

@@ -6,7 +6,7 @@ import { formatBytes } from "#core/base/format-bytes.ts";
 import { FILE_VARIABLES } from "#core/model/functions/function-files.ts";
 import { RUNTIME_VARIABLES } from "#core/model/functions/function.ts";
 import type { IngressSpec } from "#core/model/network/ingress.ts";
-import { deployedMode } from "#core/facts/services/scale.ts";
+import { deployedMode } from "#core/model/scale.ts";
 import type { Labels, ServiceSpec, StackSpec } from "#core/model/services/service-spec.ts";
 import { formatFlags } from "./complete-command.ts";
 import { type DeployedFunction, RUNTIME_PREFIX } from "./settings.ts";

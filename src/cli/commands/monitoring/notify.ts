@@ -6,7 +6,7 @@ import { buildCommand } from "@stricli/core";
 import { NOTIFICATION_CHANNEL_KINDS, type NotificationChannelKind } from "#contract/base/constants.ts";
 import type { NotificationChannelView } from "#contract/monitoring/notifications.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { readDiskFile } from "#compose/local/read-file.ts";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../../base/context.ts";
 import { EXIT } from "../../base/exit-codes.ts";
 import { booleanFlag, stringFlag } from "../../base/flags.ts";

@@ -5,7 +5,7 @@ import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { textOfFile } from "#compose/tree/disk.ts";
 import { DavitError } from "#core/base/errors.ts";
-import { readDiskFile } from "#compose/local/read-file.ts";
+import { readDiskFile } from "#compose-disk/read-file.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "../../base/context.ts";
 import { completeCertificateNames, singleRefArgument } from "../../base/refs.ts";
 import { renderTable, tableWidth, truncatedInPipe } from "../../render/table.ts";

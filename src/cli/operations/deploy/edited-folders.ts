@@ -13,7 +13,7 @@ import {
   listEntries,
   type ListedFile,
 } from "#core/volumes/folder-changes.ts";
-import { hashBytes } from "#compose/local/read-file.ts";
+import { hashBytes } from "#compose-disk/read-file.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import type { FolderCopy } from "./import-folder.ts";
 import { describeConflict } from "./folder-conflict.ts";

@@ -20,7 +20,7 @@ import type { StackSpec } from "#core/model/services/service-spec.ts";
 import type { PackedFolder } from "#core/model/volumes/stored-folder.ts";
 import { isStackName, STACK_NAME_RULE } from "#core/model/services/stack-name.ts";
 import { readContexts } from "../../connection/saved-contexts.ts";
-import { hashBytes, readDiskFile } from "#compose/local/read-file.ts";
+import { hashBytes, readDiskFile } from "#compose-disk/read-file.ts";
 import { type CliContext, printInfo } from "../../base/context.ts";
 import { repeatableFlag, stringFlag } from "../../base/flags.ts";
 import type { BundleResult } from "#function-build/bundle.ts";

@@ -1,7 +1,7 @@
 // Validates the settings of a service whose number of replicas follows its load. Pure.
 
 import { DavitError } from "../../base/errors.ts";
-import { clampToBounds, cpuLimitOf } from "../../facts/services/scale.ts";
+import { clampToBounds, cpuLimitOf } from "../../model/scale.ts";
 import { isNodeLocalVolume, type ServiceSpec, type VolumeSpec } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 

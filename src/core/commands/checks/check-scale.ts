@@ -2,7 +2,7 @@
 
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import { isPort } from "../../model/network/published-port.ts";
-import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../facts/services/scale.ts";
+import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../model/scale.ts";
 import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 import { isProgram } from "../../model/services/program.ts";

@@ -8,7 +8,7 @@ import { isEdgeNode } from "../../facts/nodes/sites.ts";
 import { deepEqual } from "../../base/canonical.ts";
 import { isServerlessFunction } from "../../model/functions/function.ts";
 import type { Service } from "../../model/records.ts";
-import { desiredReplicas } from "../../facts/services/scale.ts";
+import { desiredReplicas } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, standardEvent, unchanged } from "../base/command.ts";

@@ -8,7 +8,7 @@ import { currentVersion } from "../../facts/services/current-version.ts";
 import { isLost, nodesAroundTasks } from "../../facts/nodes/nodes.ts";
 import type { ServiceId } from "../../base/ids.ts";
 import type { Node, Service } from "../../model/records.ts";
-import { clampToBounds, desiredReplicas, withoutIdleReplicas } from "../../facts/services/scale.ts";
+import { clampToBounds, desiredReplicas, withoutIdleReplicas } from "../../model/scale.ts";
 import type { ServiceMode } from "../../model/services/service-spec.ts";
 import type { State, World } from "../../model/world.ts";
 import type { ActivityFrame } from "../../protocol/frames.ts";

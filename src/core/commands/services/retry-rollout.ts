@@ -10,7 +10,7 @@ import {
 import { runsOf } from "../../facts/services/jobs.ts";
 import { isPausedByFailure } from "../../facts/services/rollouts.ts";
 import type { Service } from "../../model/records.ts";
-import { isRunSkipped } from "../../facts/services/scale.ts";
+import { isRunSkipped } from "../../model/scale.ts";
 import { isJobMode } from "../../model/services/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import type { DeployStepView } from "#contract/services/stacks.ts";

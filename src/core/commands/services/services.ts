@@ -12,7 +12,7 @@ import type { Service } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../../model/services/service-spec.ts";
 import { hasSameSpec } from "../../model/services/spec-hash.ts";
 import type { ServicePatch } from "#contract/services/services.ts";
-import { withoutIdleReplicas, desiredReplicas } from "../../facts/services/scale.ts";
+import { withoutIdleReplicas, desiredReplicas } from "../../model/scale.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { checkWithinBounds } from "../checks/check-autoscale.ts";
 import { checkEditedFiles } from "../checks/check-edited-files.ts";

@@ -3,7 +3,7 @@
 // `davit stop` needs no special case for sidecars. Pure.
 
 import { sidecarsByMainId } from "../../facts/services/sidecars.ts";
-import { desiredReplicas } from "../../facts/services/scale.ts";
+import { desiredReplicas } from "../../model/scale.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { type CommandOutcome, standardEvent } from "../base/command.ts";

@@ -3,7 +3,7 @@
 
 import { hasRecovered } from "../../facts/services/recovery.ts";
 import type { Service } from "../../model/records.ts";
-import { withoutIdleReplicas } from "../../facts/services/scale.ts";
+import { withoutIdleReplicas } from "../../model/scale.ts";
 import type { State } from "../../model/world.ts";
 import type { Unindexed } from "../base/change-set.ts";
 import { type Command, unchanged } from "../base/command.ts";

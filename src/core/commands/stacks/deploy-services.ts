@@ -7,7 +7,7 @@ import { DavitError } from "../../base/errors.ts";
 import { shortReference } from "../../model/services/image.ts";
 import { matchesPortSpec, type PublishedPort } from "../../model/network/published-port.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
-import { deployedMode } from "../../facts/services/scale.ts";
+import { deployedMode } from "../../model/scale.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/services/service-spec.ts";
 import { hasSameSpec } from "../../model/services/spec-hash.ts";
 import type { State } from "../../model/world.ts";

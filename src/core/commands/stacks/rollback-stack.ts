@@ -9,7 +9,7 @@ import { currentVersion } from "../../facts/services/current-version.ts";
 import { isPausedByFailure } from "../../facts/services/rollouts.ts";
 import { DavitError } from "../../base/errors.ts";
 import type { Service } from "../../model/records.ts";
-import { isRunSkipped } from "../../facts/services/scale.ts";
+import { isRunSkipped } from "../../model/scale.ts";
 import { type State, versionKey } from "../../model/world.ts";
 import { ChangeSet } from "../base/change-set.ts";
 import { checkEditedFiles, editedFileWarnings } from "../checks/check-edited-files.ts";

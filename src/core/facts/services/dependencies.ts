@@ -5,7 +5,7 @@
 
 import type { Service, ServiceVersion, Task } from "../../model/records.ts";
 import type { Rollout } from "../../model/services/rollout.ts";
-import { desiredReplicas, isRunSkipped } from "./scale.ts";
+import { desiredReplicas, isRunSkipped } from "../../model/scale.ts";
 import { type Dependency, isJobMode } from "../../model/services/service-spec.ts";
 import { versionKey, type World } from "../../model/world.ts";
 import { findFailedAttempt, slotsOf, upToDateTasks, wasCancelledFor } from "./completion.ts";

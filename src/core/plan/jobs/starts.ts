@@ -10,7 +10,7 @@ import {
   type NextRunTime,
   type RunCause,
 } from "../../model/services/job.ts";
-import { isRunSkipped } from "../../facts/services/scale.ts";
+import { isRunSkipped } from "../../model/scale.ts";
 import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
 import { runningMigrationReason } from "../tasks/migrations.ts";
 

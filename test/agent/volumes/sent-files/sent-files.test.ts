@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hashBytes } from "#compose/local/read-file.ts";
+import { hashBytes } from "#compose-disk/read-file.ts";
 import type { VolumeAssignment } from "#core/model/assignments.ts";
 import { digestOfFiles, fileContent } from "#core/volumes/folder-changes.ts";
 import { journalPathOf } from "#workers/agent/volumes/sent-files/read-volume.ts";

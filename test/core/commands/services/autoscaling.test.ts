@@ -10,7 +10,7 @@ import { guarded } from "#core/confinement/guard.ts";
 import { currentVersion } from "#core/facts/services/current-version.ts";
 import { asId } from "#core/base/ids.ts";
 import type { Service } from "#core/model/records.ts";
-import { desiredReplicas } from "#core/facts/services/scale.ts";
+import { desiredReplicas } from "#core/model/scale.ts";
 import type { ServiceSpec } from "#core/model/services/service-spec.ts";
 import { applyChanges, emptyState } from "#core/model/world.ts";
 import { serviceWarnings } from "#core/problems/services.ts";

@@ -1,7 +1,7 @@
 // Tests which files of a writable `./file` the tasks get after edits, partial deployments and rollbacks.
 
 import { expect, test } from "vitest";
-import { hashBytes } from "#compose/local/read-file.ts";
+import { hashBytes } from "#compose-disk/read-file.ts";
 import type { Command } from "#core/commands/base/command.ts";
 import { deployPartOfStack, deployStack } from "#core/commands/stacks/deploy-stack.ts";
 import { rollbackStack } from "#core/commands/stacks/rollback-stack.ts";

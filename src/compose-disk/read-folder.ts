@@ -13,7 +13,7 @@ import {
   statSync,
 } from "node:fs";
 import { join } from "node:path";
-import type { FolderContents } from "../tree/disk.ts";
+import type { FolderContents } from "#compose/tree/disk.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import {
   FOLDER_ROOT,

@@ -1,7 +1,7 @@
 // Calculates the number of replicas of a service that can sleep (scale to zero) when idle, or scales with its load. Pure.
 
-import type { Service } from "../../model/records.ts";
-import type { AutoscaleSpec, ServiceMode, ServiceSpec, TaskTemplate } from "../../model/services/service-spec.ts";
+import type { Service } from "./records.ts";
+import type { AutoscaleSpec, ServiceMode, ServiceSpec, TaskTemplate } from "./services/service-spec.ts";
 
 export const MIN_IDLE_MS = 10_000;
 /** The maximum number of ports that can wake a service. Every agent keeps a listener for each such port. */

@@ -6,7 +6,7 @@ import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "#c
 import { scaleService } from "#core/commands/services/services.ts";
 import { asId, type ServiceId } from "#core/base/ids.ts";
 import type { Service } from "#core/model/records.ts";
-import { desiredReplicas } from "#core/facts/services/scale.ts";
+import { desiredReplicas } from "#core/model/scale.ts";
 import { applyChanges, emptyState, type MutableState, type World } from "#core/model/world.ts";
 import { template } from "#test/fakes/world-model.ts";
 

@@ -4,8 +4,8 @@
 import { createHash } from "node:crypto";
 import { closeSync, fstatSync, lstatSync, openSync, readFileSync, statSync } from "node:fs";
 import { constants } from "node:fs";
-import type { FileContent } from "../tree/disk.ts";
-import { MAX_FILE_BYTES } from "../tree/parse.ts";
+import type { FileContent } from "#compose/tree/disk.ts";
+import { MAX_FILE_BYTES } from "#compose/tree/parse.ts";
 import { reasonOf } from "#core/base/errors.ts";
 import { tryRead } from "#disk/read-file.ts";
 import { readFolder } from "./read-folder.ts";
