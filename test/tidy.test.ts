@@ -21,7 +21,8 @@ import { ownSentenceMatches } from "./tidy/own-sentences.ts";
 import { isCode, ROOT, sources } from "./tidy/sources.ts";
 import { styleFaults } from "./tidy/style.ts";
 import { faultRows, faultTableFaults, titleFault, titlesIn } from "./tidy/titles.ts";
-import { IMPORT_RULES, violations, CORE_LAYERS, importCycles } from "./tidy/import-rules.ts";
+import { importCycles } from "./tidy/cycles.ts";
+import { IMPORT_RULES, violations } from "./tidy/import-rules.ts";
 
 const HEADER = "// A planted file.\n";
 const code = sources(isCode);
@@ -53,7 +54,9 @@ describe("import rules", () => {
 
   test.each(forbidden)("a forbidden import from %s to %s is reported", (module, other) => {
     const path = plantedIn(module);
-    expect(violations({ path, text: HEADER + importOf(path, other) })).toHaveLength(1);
+    expect(violations({ path, text: HEADER + importOf(path, other) })).toEqual([
+      expect.not.stringContaining("write #"),
+    ]);
   });
 
   test.each([
@@ -68,11 +71,6 @@ describe("import rules", () => {
   ])("a folder of the core may import only itself and lower layers: %s imports %s", (from, to, count) => {
     const path = plantedIn(`core/${from}`);
     expect(violations({ path, text: HEADER + importOf(path, `core/${to}`) })).toHaveLength(count);
-  });
-
-  test("every folder of the core is in exactly one layer", () => {
-    const folders = code.filter(({ path }) => path.startsWith("src/core/")).map(({ path }) => path.split("/")[2]);
-    expect(CORE_LAYERS.flat().toSorted()).toEqual([...new Set(folders)].toSorted());
   });
 
   test("no source files import each other in a cycle", () => {
@@ -100,24 +98,24 @@ describe("import rules", () => {
   });
 
   test("the import check reports an adapter that is imported outside the entry points that wire the program together", () => {
-    const system = `${HEADER}import { createSystemClock } from "../system/clock.ts";\n`;
-    const store = `${HEADER}import { openStore } from "../store/open.ts";\n`;
+    const system = `${HEADER}import { createSystemClock } from "#system/clock.ts";\n`;
+    const store = `${HEADER}import { openStore } from "#store/open.ts";\n`;
     expect(violations({ path: "src/coordinator/planted.ts", text: system })).toHaveLength(1);
     expect(violations({ path: "src/coordinator/planted.ts", text: store })).toHaveLength(1);
     expect(violations({ path: "src/coordinator/main.ts", text: system + store })).toEqual([]);
   });
 
   test("the import check reports agent code that imports the token signer", () => {
-    const text = `${HEADER}import { createSigner } from "../../src/auth/signer.ts";\n`;
+    const text = `${HEADER}import { createSigner } from "#auth/signer.ts";\n`;
     expect(violations({ path: "workers/agent/planted.ts", text })).toHaveLength(1);
   });
 
   test("a schema import in the agent or the CLI is reported, but imports of types and plain constants are allowed", () => {
-    const schema = `${HEADER}import { type TaskView, taskSchema } from "../contract/tasks.ts";\n`;
-    const types = `${HEADER}import type {\n  TaskView,\n} from "../contract/tasks.ts";\nexport type * from "../contract/nodes.ts";\n`;
-    const words = `${HEADER}import { TASK_STATES } from "../contract/constants.ts";\n`;
+    const schema = `${HEADER}import { type TaskView, taskSchema } from "#contract/tasks.ts";\n`;
+    const types = `${HEADER}import type {\n  TaskView,\n} from "#contract/tasks.ts";\nexport type * from "#contract/nodes.ts";\n`;
+    const words = `${HEADER}import { TASK_STATES } from "#contract/base/constants.ts";\n`;
     expect(violations({ path: "src/cli/planted.ts", text: schema })).toHaveLength(1);
-    expect(violations({ path: "workers/agent/planted.ts", text: schema.replace("..", "../../src") })).toHaveLength(1);
+    expect(violations({ path: "workers/agent/planted.ts", text: schema })).toHaveLength(1);
     expect(violations({ path: "src/cli/planted.ts", text: types + words })).toEqual([]);
     expect(
       violations({ path: "src/contract/base/constants.ts", text: `${HEADER}import { z } from "zod";\n` }),

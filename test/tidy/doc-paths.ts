@@ -13,7 +13,8 @@ const PLACEHOLDER = /\/(?:[^/]*[<*{]|[A-Z]+(?=\/|$)).*$/;
 /** Whether a file describes the current code. The changelog also describes earlier releases. */
 export function isDocument(path: string): boolean {
   return (
-    ["README.md", "CONTRIBUTING.md", "SECURITY.md", "test/faults.md"].includes(path) || /^docs\/.*\.md$/.test(path)
+    ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md", "test/faults.md"].includes(path) ||
+    /^docs\/.*\.md$/.test(path)
   );
 }
 

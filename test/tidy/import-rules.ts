@@ -1,8 +1,9 @@
 // Defines which module may import which. Imports point only to lower layers, and a module may always import itself. The
 // contract is the lowest layer: every module may import its types, but only the API may import its schemas, because
-// loading them takes longer than running a command. No files import each other in a cycle, not even for types.
+// loading them takes longer than running a command. layers.ts orders the folders inside a module.
 
 import { importsOf } from "./imports.ts";
+import { layerViolation } from "./layers.ts";
 import type { Source } from "./sources.ts";
 
 const BELOW_PORTS = ["core", "core/model"];
@@ -31,12 +32,16 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   api: [...BELOW_ADAPTERS, "auth", "contract", "images"],
   client: BELOW_ADAPTERS,
   dashboard: [...BELOW_ADAPTERS, "client", "compose"],
+  "compose-disk": [...BELOW_PORTS, "compose", "disk"],
+  "function-build": [...BELOW_PORTS, "compose", "compose-disk", "disk"],
   cli: [
     ...BELOW_ADAPTERS,
     "client",
     "compose",
+    "compose-disk",
     "dashboard",
     "docker-api",
+    "function-build",
     "kubernetes",
     "swarm-import",
     "ssh",
@@ -45,28 +50,11 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   ],
   coordinator: [...BELOW_ADAPTERS, "store", "ssh", "auth", "certificates", "api", "images", "disk", "dashboard"],
   "workers/agent": [...BELOW_ADAPTERS, "auth", "images", "disk"],
+  "workers/function": BELOW_PORTS,
   "workers/store": [...BELOW_ADAPTERS, "store", "migrations", "disk"],
   "workers/compose": [...BELOW_ADAPTERS, "compose", "dashboard"],
-  main: ["coordinator", "cli", "workers/agent"],
+  main: ["coordinator", "cli", "workers/agent", "workers/function"],
 };
-
-/**
- * The folders of src/core, from the lowest layer up. A folder may import only the layers before its own. Subfolders
- * count as part of their folder.
- */
-export const CORE_LAYERS: readonly (readonly string[])[] = [
-  ["model"],
-  ["facts"],
-  ["backups"],
-  ["grants", "ingress", "lease", "mesh", "pair", "usage"],
-  ["protocol"],
-  ["logs", "place"],
-  ["assignments", "autoscale", "routes", "volumes"],
-  ["plan"],
-  ["commands"],
-  ["confinement", "problems", "volume-history"],
-  ["notifications", "restore"],
-];
 
 /** The only files that may construct adapters. ADAPTERS matches the adapters' paths. */
 const ROOTS = new Set([
@@ -94,14 +82,14 @@ const PURE_MODULES = new Set(["core", "core/model"]);
 /** Files in the project root that every module may import. */
 const COMMON = new Set(["package.json"]);
 
-/** Returns the module of a path relative to the project root, or undefined if the path is in no module. */
+/** Returns the module of a path relative to the project root, if it has one. core/base counts as core/model. */
 export function moduleOf(path: string): string | undefined {
   const [top, second = "", third = ""] = path.split("/");
   if (top === "migrations") return "migrations";
   if (top === "workers") return `workers/${second}`;
   if (top !== "src") return undefined;
   if (third === "") return second === "main.ts" ? "main" : undefined;
-  return second === "core" && third === "model" ? "core/model" : second;
+  return second === "core" && ["base", "model"].includes(third) ? "core/model" : second;
 }
 
 /** Returns a message for each import in a file that breaks a rule. */
@@ -112,8 +100,10 @@ export function violations({ path, text }: Source): readonly string[] {
   if (allowed === undefined) return [`${path}: the module ${module} is not on the plan (test/tidy/import-rules.ts)`];
   return importsOf({ path, text }).flatMap(({ specifier, target, isTypeOnly }) => {
     if (path === CONSTANTS) return [`${path} imports ${specifier}: everybody loads it, so it loads nothing`];
-    if (isTypeOnly && moduleOf(target ?? "") === "contract") return [];
-    const reason = violationOf(path, module, allowed, target);
+    const isContractType = isTypeOnly && moduleOf(target ?? "") === "contract";
+    const reason =
+      (isContractType ? undefined : violationOf(path, module, allowed, target)) ??
+      spellingFault(path, specifier, target);
     return reason === undefined ? [] : [`${path} imports ${specifier}: ${reason}`];
   });
 }
@@ -136,29 +126,14 @@ function violationOf(
   if (module === "workers/agent" && other === "auth" && !AGENT_AUTH_FILES.test(target))
     return "of auth the agent knows the verifier only";
   if (other === "contract" && module !== other && !allowed.includes(other))
-    return "only the API loads schemas: write `import type`, or take values from contract/constants.ts";
-  if (module === "core" && other === "core") return layerViolation(path, target);
-  return other === module || allowed.includes(other) ? undefined : `${module} may not know ${other}`;
+    return "only the API loads schemas: write `import type`, or take values from contract/base/constants.ts";
+  if (other === module) return layerViolation(path, target);
+  return allowed.includes(other) ? undefined : `${module} may not know ${other}`;
 }
 
-function layerViolation(path: string, target: string): string | undefined {
-  const [from = "", to = ""] = [path, target].map((file) => file.split("/")[2]);
-  const layerOf = (folder: string): number => CORE_LAYERS.findIndex((layer) => layer.includes(folder));
-  const unknown = [from, to].find((folder) => layerOf(folder) < 0);
-  if (unknown !== undefined) return `core/${unknown} is in no layer (test/tidy/import-rules.ts)`;
-  return from === to || layerOf(to) < layerOf(from) ? undefined : `core/${to} is not below core/${from}`;
-}
-
-/** Returns the cycles among the files of modules, each as a chain of imports. Type and dynamic imports count too. */
-export function importCycles(files: readonly Source[]): readonly string[] {
-  const unvisited = new Map(files.flatMap(({ path, text }) => (moduleOf(path) === undefined ? [] : [[path, text]])));
-  const visit = (path: string, chain: readonly string[]): readonly string[] => {
-    if (chain.includes(path)) return [[...chain.slice(chain.indexOf(path)), path].join(" -> ")];
-    const text = unvisited.get(path) ?? "";
-    unvisited.delete(path);
-    return importsOf({ path, text }).flatMap(({ target }) =>
-      target === undefined ? [] : visit(target, [...chain, path]),
-    );
-  };
-  return files.flatMap(({ path }) => visit(path, []));
+/** One spelling for each import lets a search find all users of a file. The core counts as one module here. */
+function spellingFault(path: string, specifier: string, target: string | undefined): string | undefined {
+  const [from, to] = [path, target ?? ""].map((file) => /^(src|workers)\/[^/]+\//.exec(file)?.[0]);
+  if (target === undefined || to === undefined || specifier.startsWith(".") === (from === to)) return undefined;
+  return from === to ? "write a relative path inside a module" : `write #${target.replace(/^src\//, "")}`;
 }

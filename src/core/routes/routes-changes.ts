@@ -3,6 +3,7 @@
 // kind stand together in one list, because such lists compress well. A change is compressed once for all nodes, whereas
 // compression by SSH would repeat the work for each. Pure.
 
+import { compareBy } from "../base/compare.ts";
 import { asId, idAfterStep, stepBetweenIds } from "../base/ids.ts";
 import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes, MeshRoutes } from "../model/network/routes.ts";
 import { MESH_SECTION_KEY } from "./cluster-routes.ts";
@@ -244,5 +245,5 @@ function describeMesh(before: MeshRoutes, { nodes, ...fields }: MeshRoutes): Mes
 function rebuildMesh(before: MeshRoutes, { fields, removed, added }: MeshChange): MeshRoutes {
   const removedPositions = new Set(removed);
   const kept = before.nodes.filter((_, position) => !removedPositions.has(position));
-  return { ...fields, nodes: [...kept, ...added].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1)) };
+  return { ...fields, nodes: [...kept, ...added].sort(compareBy(({ nodeId }) => nodeId)) };
 }
