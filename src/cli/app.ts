@@ -36,7 +36,7 @@ import { ROLLOUT_COMMANDS } from "./commands/services/rollout.ts";
 import { SECRET_COMMANDS } from "./commands/access/secret.ts";
 import { SERVICE_COMMANDS, serviceScale } from "./commands/services/commands.ts";
 import { STACK_COMMANDS } from "./commands/stacks/commands.ts";
-import { deploy } from "./operations/deploy/deploy.ts";
+import { deploy } from "./commands/stacks/deploy.ts";
 import { STANDBY_COMMANDS } from "./commands/standby/commands.ts";
 import { standbyHost } from "./commands/standby/host.ts";
 import { takeover } from "./commands/standby/takeover.ts";

@@ -1,67 +1,35 @@
-// Defines `davit deploy`, which loads a stack, sends it, prints the plan and waits for the services.
+// Sends a loaded stack, prints the plan and waits for the services. Stacks and functions are both deployed this way.
 
-import { buildCommand } from "@stricli/core";
 import type { ServiceView } from "#contract/services/services.ts";
 import type { DeployView } from "#contract/services/stacks.ts";
 import type { ProgressView } from "#contract/cluster/system.ts";
-import { mapAt, type MapNode, get } from "#compose/tree/node.ts";
+import type { MapNode } from "#compose/tree/node.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { isJobMode, type StackSpec } from "#core/model/services/service-spec.ts";
-import {
-  COMPOSE_FLAGS,
-  type ComposeFlags,
-  type ComposeResult,
-  createVolumeFinder,
-  readCompose,
-} from "../load/compose-files.ts";
-import {
-  type CliContext,
-  JSON_FLAG,
-  printTargetCluster,
-  printInfo,
-  printResult,
-  printJson,
-} from "../../base/context.ts";
-import { booleanFlag } from "../../base/flags.ts";
+import type { ComposeFlags, ComposeResult } from "../load/compose-files.ts";
+import { type CliContext, printTargetCluster, printInfo, printResult, printJson } from "../../base/context.ts";
 import { requireFunctionSupport } from "../project/find-functions.ts";
-import { completeProjectServiceNames } from "../project/project.ts";
-import { confirmEnvFiles, describeEnv } from "../project/env-files.ts";
-import { confirmDeployment } from "../project/other-project.ts";
-import { variadicRefArgument } from "../../base/refs.ts";
 import { isDetached } from "../../base/poll.ts";
 import {
   withAcceptedVersion,
   type AwaitedService,
   withExpectedVersion,
-  WAIT_FLAGS,
   type WaitFlags,
   waitUnlessDetached,
 } from "../wait/wait.ts";
-import {
-  checkDeployArguments,
-  COMPOSE_UP_FLAGS,
-  type ComposeUpFlags,
-  withAwaitedCompletions,
-  withOnlyServices,
-} from "./deploy-arguments.ts";
+import type { ComposeUpFlags } from "./deploy-arguments.ts";
 import { withSourceLocations } from "#compose/error-locations.ts";
-import { buildImages } from "../images/build.ts";
 import { readGitSource } from "../load/git-source.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
-import { EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
-import { readSecrets } from "./secrets.ts";
+import { lifetimeQuery } from "./preview.ts";
 import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
-import { createStaleImageWarner } from "../images/stale-images.ts";
-import { warnOfSourceMounts } from "./source-mounts.ts";
 import { printPorts } from "./print-ports.ts";
 import { renderPlan } from "./render-plan.ts";
 import { renderResult } from "./render-result.ts";
-import { unlessYes, YES_FLAG, type YesFlag } from "../project/conflict.ts";
-import { withSharedReads } from "../../base/shared-reads.ts";
-import { profilesOf } from "#compose/profiles.ts";
+import type { YesFlag } from "../project/conflict.ts";
 
-type DeployFlags = YesFlag &
+export type DeployFlags = YesFlag &
   ComposeFlags &
   WaitFlags & {
     readonly build: boolean;
@@ -71,81 +39,6 @@ type DeployFlags = YesFlag &
     readonly json: boolean;
     readonly expires?: string;
   } & ComposeUpFlags;
-
-/** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
-export const deploy = buildCommand<DeployFlags, string[], CliContext>({
-  docs: {
-    brief: "deploy or update a stack from Compose files",
-    fullDescription:
-      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. With SERVICE it deploys only those services and the ones that must complete before them, such as a migration; other services are neither removed nor restarted. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
-  },
-  parameters: {
-    aliases: { f: "file", p: "name", y: "yes" },
-    positional: {
-      ...variadicRefArgument("SERVICE", "deploy only these services of the Compose file", completeProjectServiceNames),
-      minimum: 0,
-    },
-    flags: {
-      ...COMPOSE_FLAGS,
-      ...WAIT_FLAGS,
-      ...COMPOSE_UP_FLAGS,
-      build: booleanFlag(
-        "build images with this machine's Docker first, and send them to the cluster or their registry",
-      ),
-      expires: EXPIRES_FLAG,
-      pull: booleanFlag("update the services whose tag has a newer image in its registry"),
-      forceRecreate: booleanFlag("also replace the tasks of unchanged services"),
-      yes: YES_FLAG,
-      dryRun: booleanFlag("show the plan, change nothing"),
-      json: JSON_FLAG,
-    },
-  },
-  async func(flags, ...names) {
-    const startedAtMs = this.nowMs();
-    checkDeployArguments(flags, names);
-    const context = withSharedReads(this);
-    const findVolumes = createVolumeFinder(context, flags.forceRecreate && names.length === 0);
-    const compose = await readCompose(context, { ...flags, requestedServices: names }, (name, volumes) =>
-      readAhead(context, name, volumes).then(() => findVolumes(name)),
-    );
-    if (names.length === 0) await warnOfInactiveProfiles(context, compose);
-    const selectedNames = flags.noDeps ? names : withAwaitedCompletions(compose, names);
-    const selected = withOnlyServices(compose, selectedNames);
-    const { stack: loadedStack, merged, builds, secrets } = selected;
-    const secretValues = await readSecrets(context, secrets);
-    await readAhead(context, loadedStack.name, loadedStack.volumes);
-    const withSecrets = (stack: StackSpec): StackSpec =>
-      secretValues.length === 0 ? stack : { ...stack, secrets: secretValues };
-    const serviceNames = [...(mapAt(merged, "services")?.entries.keys() ?? [])].map(
-      (key) => `${loadedStack.name}_${key}`,
-    );
-    const deployment = { ...compose, stack: withSecrets(compose.stack), serviceNames, isPartial: names.length > 0 };
-    if (!(await confirmDeployment(unlessYes(context, flags), deployment, flags))) return;
-    if (!(await confirmEnvFiles(unlessYes(context, flags), selected, flags))) return;
-    const inputs = { env: describeEnv(context, compose) };
-    const buildAndDeploy = async (output: CliContext, dryRun: boolean): Promise<readonly ServiceView[]> => {
-      const stack = withSecrets(await buildImages(output, { ...loadedStack, inputs }, builds, { ...flags, dryRun }));
-      // The output of a build would push this warning off the screen.
-      warnOfSourceMounts(output, selected);
-      return await deployStack(
-        output,
-        { ...compose, stack, isPartial: names.length > 0, startedAtMs },
-        { ...flags, dryRun, detach: flags.detach && !flags.wait },
-      );
-    };
-    // --expires creates a preview (a temporary stack). The coordinator refuses a preview that has the name of a
-    // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign the
-    // permanent stack's image names to the new images.
-    if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(context), true);
-    const warnOfStaleImages = await createStaleImageWarner(context, loadedStack, flags.build ? [] : builds);
-    warnOfStaleImages(await buildAndDeploy(context, flags.dryRun));
-  },
-});
-
-function withoutOutput(context: CliContext): CliContext {
-  const discard = { write: () => undefined };
-  return { ...context, process: { stdout: discard, stderr: discard } };
-}
 
 type LoadedStack = Pick<ComposeResult, "stack" | "merged" | "folders" | "writableFolders" | "directory" | "project"> & {
   readonly isPartial?: boolean;
@@ -299,35 +192,4 @@ async function reportNoActiveServices(
   const reason = `no service is active: ${describeNeededProfiles(merged)}`;
   if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
   printInfo(context, `warning: ${reason}. This removes the stack's services`);
-}
-
-/** A deployment removes a service whose profile is not active. Docker Compose would leave it running. */
-async function warnOfInactiveProfiles(context: CliContext, { stack, merged }: ComposeResult): Promise<void> {
-  if (stack.services.length === 0) return;
-  const client = await context.client();
-  for (const { name } of await client("GET /v1/services", { stack: stack.name })) {
-    const declaration = get(mapAt(merged, "services"), name.slice(stack.name.length + 1));
-    if (declaration === undefined || stack.services.some((service) => service.name === name)) continue;
-    const flag = `--profile ${profilesOf(declaration)[0]}`;
-    printInfo(context, `warning: this removes ${name}, because its profile is not active; ${flag} keeps it`);
-  }
-}
-
-/**
- * Starts all the reads that the checks need, so that they take one round trip together. The list affects only speed.
- * `context` must share its reads. Errors are left to the check that needs the answer.
- */
-async function readAhead(context: CliContext, name: string, volumes: StackSpec["volumes"] = []): Promise<void> {
-  const client = await context.client();
-  void Promise.allSettled([
-    client("GET /v1/version"),
-    client("GET /v1/services", { stack: name }),
-    client("GET /v1/ingress"),
-    client("GET /v1/images"),
-    client("GET /v1/stacks/{name}/project", { name }),
-    client("GET /v1/stacks/{name}/local-paths", { name }),
-    client("GET /v1/stacks/{name}/unmounted-volumes", { name }),
-    client("GET /v1/volumes"),
-    ...volumes.flatMap(({ name: ref, folder }) => (folder ? client("GET /v1/volumes/{ref}/listing", { ref }) : [])),
-  ]);
 }
