@@ -64,7 +64,8 @@ export const PARTS: readonly Part[] = [
     "test/sim/pair/*",
     "test/compose/hostile.*",
     "test/{compose,kubernetes}/properties.*",
-    "test/function/{files,frameworks,programs,servers,stopping}.*", "test/function-build/**",
+    "test/function/{files,frameworks,programs,servers,stopping}.*",
+    "test/function-build/**",
     "test/packages/install-{packages,script}.*",
   ),
   {

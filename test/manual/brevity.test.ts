@@ -69,6 +69,6 @@ test("the release check reports an earlier release, but not in upgrades.md or as
 });
 
 test("the release check exempts only one section of internals.md", () => {
-  const text = "## 5. Agent\n0.2.0\n## Other\n0.2.0";
+  const text = "## Agent\n0.2.0\n## Other\n0.2.0";
   expect(namedReleases({ path: "docs/internals.md", text }, ["0.2.0"])).toEqual(["docs/internals.md:4: 0.2.0"]);
 });

@@ -8,7 +8,7 @@ import { readLines } from "./markdown.ts";
 export const MAX_CORE_WORDS = 10_000;
 const PAGES_WITH_HISTORY = ["CHANGELOG.md", "docs/upgrades.md"];
 /** This section explains code that exists only for the data and the clients of earlier releases. */
-const SECTION_WITH_HISTORY = "docs/internals.md ## 5. Agent";
+const SECTION_WITH_HISTORY = "docs/internals.md ## Agent";
 /** A table row, a heading, or a single link or word, also as a list item. These cannot be wrapped. */
 const UNWRAPPABLE = /^\s*(\||#+ |([-*] |\d+\. )?(\S+|!?\[[^\]]*\]\(\S*\)\S*)$)/;
 
