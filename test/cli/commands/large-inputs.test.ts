@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { unpackBackup } from "#cli/operations/restore/backup-file.ts";
+import { unpackBackup } from "#cli/commands/cluster/backup-file.ts";
 import { serve } from "#test/api/serving.ts";
 import { Harness } from "../harness.ts";
 

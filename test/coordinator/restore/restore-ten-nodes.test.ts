@@ -19,7 +19,7 @@ import type { AgentDialer } from "#ports/node-session.ts";
 import type { DatabaseSnapshot } from "#store/messages.ts";
 import { openStore, replaceStoreData } from "#store/open.ts";
 import { packBackup } from "#store/pack-backup.ts";
-import { unpackBackup } from "#cli/operations/restore/backup-file.ts";
+import { unpackBackup } from "#cli/commands/cluster/backup-file.ts";
 import { createNextRunCalculator } from "#system/calendar.ts";
 import { createHasher } from "#system/hasher.ts";
 import { createSystemRandom } from "#system/random.ts";

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { encrypt } from "#auth/encryption.ts";
-import { unpackBackup } from "#cli/operations/restore/backup-file.ts";
+import { unpackBackup } from "#cli/commands/cluster/backup-file.ts";
 import { createRestorer, type RestorerInput } from "#coordinator/restore/restorer.ts";
 import { clusterOf } from "#core/facts/nodes/nodes.ts";
 import type { EpochHistory } from "#core/model/nodes/lease.ts";

@@ -8,7 +8,7 @@ import type { BackupManifest } from "#core/model/cluster/backup.ts";
 import { DavitError } from "#core/base/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
-import { throwIfExists, verifyBackup, saveFile } from "../../operations/restore/backup-file.ts";
+import { throwIfExists, verifyBackup, saveFile } from "./backup-file.ts";
 
 type Flags = { readonly force: boolean; readonly json: boolean };
 

@@ -9,10 +9,10 @@ import { DavitError, type ErrorCode, reasonOf } from "#core/base/errors.ts";
 import { parseStateBackupName } from "#core/model/cluster/state-backup.ts";
 import type { UnpackedBackup } from "#ports/restorer.ts";
 import { booleanFlag, parsedFlag, stringFlag } from "../../base/flags.ts";
-import { throwIfOtherMemberRuns } from "../../operations/restore/other-member.ts";
+import { throwIfOtherMemberRuns } from "./other-member.ts";
 import { connectTo, withSshHint } from "../../connection/connect.ts";
 import { type CliContext, printInfo, printResult } from "../../base/context.ts";
-import { unpackBackup } from "../../operations/restore/backup-file.ts";
+import { unpackBackup } from "./backup-file.ts";
 import {
   findSystemdService,
   type InstalledService,
@@ -25,7 +25,7 @@ import {
 } from "../../operations/install/service.ts";
 import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "../../operations/install/unit.ts";
 import { parseBytes } from "#compose/values/values.ts";
-import { restoreData } from "../../operations/restore/restore-data.ts";
+import { restoreData } from "../../operations/install/restore-data.ts";
 
 type Flags = {
   readonly from?: string;

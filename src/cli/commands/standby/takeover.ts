@@ -10,7 +10,7 @@ import { DavitError } from "#core/base/errors.ts";
 import { connectTo } from "../../connection/connect.ts";
 import { askConfirmation, askYesNo, type CliContext, printInfo, printResult } from "../../base/context.ts";
 import { booleanFlag } from "../../base/flags.ts";
-import { restoreData } from "../../operations/restore/restore-data.ts";
+import { restoreData } from "../../operations/install/restore-data.ts";
 import {
   findSystemdService,
   isServiceActive,

@@ -15,10 +15,10 @@ import {
   riskAcceptedByPrune,
   selectForPrune,
 } from "#core/volumes/prune-selection.ts";
-import { cancelledDeletions, checkNoneCancelled } from "../../operations/volumes/cancelled-deletions.ts";
+import { cancelledDeletions, checkNoneCancelled } from "./cancelled-deletions.ts";
 import { readRisks, type RiskReport } from "../../operations/volumes/read-risks.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
-import { renderLastUse, renderSize, withNotes } from "../../operations/volumes/copy-labels.ts";
+import { renderLastUse, renderSize, withNotes } from "./copy-labels.ts";
 import { waitForDeletions } from "../../operations/volumes/pending-deletions.ts";
 
 type PruneFlags = {

@@ -19,7 +19,7 @@ import { booleanFlag, stringFlag } from "../../base/flags.ts";
 import { nodeWithoutCoordinator, useLocalVolume } from "../../operations/nodes/local-node.ts";
 import { VOLUME_REF } from "../../base/refs.ts";
 import { WAIT_FLAGS } from "../../operations/wait/wait.ts";
-import { renderLastUse, withNotes } from "../../operations/volumes/copy-labels.ts";
+import { renderLastUse, withNotes } from "./copy-labels.ts";
 import {
   type TransferWaitFlags,
   waitForServicesOf,

@@ -5,7 +5,7 @@ import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { verifyBackup } from "#cli/operations/restore/backup-file.ts";
+import { verifyBackup } from "#cli/commands/cluster/backup-file.ts";
 import type { DavitClient } from "#client/types.ts";
 import { packBackup } from "#store/pack-backup.ts";
 import { refusal, serve } from "#test/api/serving.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { isCoordinatorFile, assertNoStoppedCoordinator } from "#cli/commands/standby/host.ts";
-import { throwIfOtherMemberRuns } from "#cli/operations/restore/other-member.ts";
+import { throwIfOtherMemberRuns } from "#cli/commands/cluster/other-member.ts";
 import { checkTakeover, describeRisk, offerToConfirmDead } from "#cli/commands/standby/takeover.ts";
 import { standbyOptions } from "#cli/operations/install/unit.ts";
 import type { StandbyView } from "#contract/cluster/standby.ts";
